@@ -2,18 +2,19 @@
 
 from __future__ import annotations
 
+import asyncio
+import threading
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
-from contextvars import ContextVar
+from contextlib import contextmanager, suppress
 from typing import Any, Protocol
-
-from distributed.utils import thread_state  # type: ignore[attr-defined]
 
 from gdask._adapter.graphs import Graph
 
 
 class Job(Protocol):
     """One run of a resumable block."""
+
+    appends: Any  # a gdask._resume.appends.Appends
 
     def rewrite(self, client: Any, graph: Graph, keys: list[Any]) -> Graph:
         """Return the graph to submit for a computation."""
@@ -28,25 +29,28 @@ class Job(Protocol):
         """Warn of the first problem of a kind."""
 
 
-jobs: list[Job] = []  # of the blocks that this process is in; callers check it first, so that other programs pay nothing
-_innermost: ContextVar[Job | None] = ContextVar("gdask_job", default=None)
+# The blocks that this process is in, each with the thread or asyncio task that entered it. Callers check this first, so
+# that other programs pay nothing. A context variable would not do, since a server's threads and tasks can inherit it.
+jobs: dict[Job, object] = {}
 
 
 def current() -> Job | None:
-    """Return the job of the caller. Threads do not inherit contexts, so those outside any block belong to the newest one."""
-    if "key" in thread_state.__dict__:  # a task of an in-process worker, whose own result is what gets stored
-        return None
-    job = _innermost.get()
-    return job if job in jobs else next(reversed(jobs.copy()), None)
+    """Return the innermost job of the calling thread or task."""
+    owners = (threading.current_thread(), _task())
+    return next((job for job, owner in reversed(jobs.copy().items()) if owner in owners), None)
 
 
 @contextmanager
 def using(job: Job) -> Iterator[None]:
-    """Make a job the current one."""
-    token = _innermost.set(job)
-    jobs.append(job)
+    """Make a job the caller's current one."""
+    jobs[job] = _task() or threading.current_thread()
     try:
         yield
     finally:
-        jobs.remove(job)
-        _innermost.reset(token)
+        del jobs[job]
+
+
+def _task() -> object:
+    with suppress(RuntimeError):  # no event loop is running
+        return asyncio.current_task()
+    return None

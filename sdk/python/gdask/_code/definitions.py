@@ -1,15 +1,59 @@
-"""Relate a module's source to the objects that it has defined. Python keeps no record of what it has read."""
+"""Decide whether a module or function has changed, and relate a module's source to the objects that it has defined.
+
+Resumable jobs and the check that tasks run the program's code both ask here, so that they agree on what an edit is.
+"""
 
 from __future__ import annotations
 
 import ast
+import functools
 import inspect
 import types
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import Any
 
+from gdask_compat import importedcode, importstatements
+
 _DEFINITIONS = (ast.FunctionDef, ast.AsyncFunctionDef, ast.ClassDef)
+
+
+def version_of(source: bytes) -> str:
+    """Return a hash of what a module does, without its comments. Workers report the same one."""
+    return importedcode.code_of(source)
+
+
+def meaning_of(code: types.CodeType) -> tuple[Any, ...]:
+    """Return what a function does, without its place in the file. Resumable jobs store digests of this."""
+    signature = code.co_argcount, code.co_posonlyargcount, code.co_kwonlyargcount, code.co_flags
+    names = " ".join([*code.co_names, "|", *code.co_varnames, "|", *code.co_freevars]).encode()
+    return signature, names, code.co_code, code.co_consts, getattr(code, "co_exceptiontable", b"")
+
+
+def behavior(code: types.CodeType) -> tuple[Any, ...]:
+    """Return `meaning_of` in a form that can be compared. The flags are left out, since %autoreload compiles with others."""
+    (*counts, _), names, instructions, constants, handlers = meaning_of(code)
+    constants = tuple(behavior(one) if isinstance(one, types.CodeType) else (type(one), one) for one in constants)
+    return code.co_name, *counts, names, instructions, constants, handlers
+
+
+def nodes_of(function: types.FunctionType) -> list[ast.AST]:
+    """Return the definitions that start on a function's first line. Before Python 3.13, one that was typed has no source."""
+    try:
+        lines, _ = inspect.findsource(function)
+    except OSError:
+        return []
+    return _functions_by_line("".join(lines)).get(function.__code__.co_firstlineno, [])
+
+
+@functools.lru_cache(64)
+def _functions_by_line(source: str) -> dict[int, list[ast.AST]]:
+    found: dict[int, list[ast.AST]] = {}
+    for node in ast.walk(importstatements.parse(source.encode())):
+        if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda)):
+            first = min(part.lineno for part in (node, *getattr(node, "decorator_list", ())))
+            found.setdefault(first, []).append(node)
+    return found
 
 
 def parse(source: bytes) -> ast.Module | None:
@@ -62,7 +106,7 @@ def code_of(module: str, values: dict[str, Any]) -> Iterator[types.CodeType]:
     """Yield the code of the functions and methods among a module's globals, and of the functions nested in them."""
     for part in _with_parts(list(values.values()), module):
         if type(part) is types.FunctionType and part.__globals__ is values:
-            yield from _code_in(part.__code__)
+            yield from code_in(part.__code__)
 
 
 def _with_parts(found: list[Any], module: str) -> list[Any]:
@@ -103,7 +147,7 @@ def differs(module: types.ModuleType, file: str, source: bytes) -> bool:
     compiled: set[tuple[Any, ...]] = set()
     for text in texts:
         with suppress(SyntaxError):
-            compiled.update(map(behavior, _code_in(compile(text, file, "exec", dont_inherit=True))))
+            compiled.update(map(behavior, code_in(compile(text, file, "exec", dont_inherit=True))))
 
     values = vars(module)
     members = [member for value in values.values() if isinstance(value, type) for member in vars(value).values()]
@@ -124,14 +168,9 @@ def differs(module: types.ModuleType, file: str, source: bytes) -> bool:
     return False
 
 
-def behavior(code: types.CodeType) -> tuple[Any, ...]:
-    """Return what a code object does, without its place in the file."""
-    constants = tuple(behavior(one) if isinstance(one, types.CodeType) else (type(one), one) for one in code.co_consts)
-    return code.co_name, code.co_code, code.co_names, constants
-
-
-def _code_in(code: types.CodeType) -> Iterator[types.CodeType]:
+def code_in(code: types.CodeType) -> Iterator[types.CodeType]:
+    """Yield a code object and those that are nested in it."""
     yield code
     for constant in code.co_consts:
         if isinstance(constant, types.CodeType):
-            yield from _code_in(constant)
+            yield from code_in(constant)

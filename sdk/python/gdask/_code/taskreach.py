@@ -9,7 +9,6 @@ from __future__ import annotations
 import ast
 import dis
 import functools
-import inspect
 import itertools
 import types
 from collections import defaultdict
@@ -20,6 +19,7 @@ from typing import Any
 import distributed
 
 from gdask._code import coderoots
+from gdask._code.definitions import nodes_of
 from gdask._code.nameuses import ANY_NAME, FUNCTIONS, Uses, uses_in, whole
 from gdask_compat import importstatements, referents
 from gdask_pickle.single import is_importable
@@ -52,21 +52,8 @@ def changes_by(objects: Iterable[Any], sources: Mapping[str, bytes]) -> Reach:
     found = list(referents.search(objects, MAX_VISITED, _parts))
     by_value = (value for value in found if type(value) is types.FunctionType and _is_sent_by_value(value))
     definitions = _by_word(sources)
-    definitions[""] = [uses_in(*_nodes_of(function)) for function in by_value]
+    definitions[""] = [uses_in(*nodes_of(function)) for function in by_value]
     return _closure(["", *(word for value in found for word in _words(value))], definitions)
-
-
-def _nodes_of(function: types.FunctionType) -> list[ast.AST]:
-    """Return the definitions that start on a function's first line. Before Python 3.13, one that was typed has no source."""
-    try:
-        lines, _ = inspect.findsource(function)
-    except OSError:
-        return []
-
-    nodes = ast.walk(importstatements.parse("".join(lines).encode()))
-    first = function.__code__.co_firstlineno
-    definitions = (node for node in nodes if isinstance(node, (*FUNCTIONS, ast.Lambda)))
-    return [node for node in definitions if min(part.lineno for part in (node, *getattr(node, "decorator_list", ()))) == first]
 
 
 def _words(value: Any) -> Iterable[str]:

@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Iterator
+import sys
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
+from types import ModuleType
+from typing import Any
 
 import distributed
 from dask.callbacks import Callback
@@ -16,31 +19,37 @@ _NEEDS_CLIENT = "so its results are not stored; compute them with a gdask.Client
 
 
 @contextmanager
-def resumable(directory: str | os.PathLike[str], *, ignore_code_changes: bool = False) -> Iterator[None]:
+def resumable(
+    directory: str | os.PathLike[str], *, reuse: Iterable[Callable[..., Any] | ModuleType] = (), ignore_code_changes: bool = False
+) -> Iterator[None]:
     """Store the results of finished tasks, so that running the block again after a failure computes only the rest.
 
-    >>> with gdask.resumable("progress"):
-    ...     clean(dd.read_parquet("raw")).to_parquet("out")
+    >>> with gdask.resumable("progress", reuse=[clean]):
+    ...     dd.read_parquet("raw").map_partitions(clean).to_parquet("out")
 
-    It covers the collections that a `gdask.Client` computes, but not `submit`, `map` or `persist`. The client and the
-    workers must all see `directory`. When the block succeeds, the stored results are deleted.
+    It covers the collections that this thread or asyncio task computes with a `gdask.Client`, but not `submit`, `map` or
+    `persist`. The client and the workers must all see `directory`. When the block succeeds, the stored results are deleted.
 
-    A result is computed again if its function, arguments, or input or output files have changed. Databases, object
-    stores, environment variables and other programs are not checked. With `ignore_code_changes=True`, results are also
-    kept after an edit of the code, such as a fix for the task that failed.
+    By default, a resume reuses only steps of Dask, xarray, NumPy and pandas on local files. A task with any other
+    function runs again, with everything after it. `reuse` lists the functions and modules whose finished calls need not
+    run again unless their code, arguments or files have changed. With `ignore_code_changes=True`, results are also kept
+    after an edit of the code, such as a fix for the task that failed.
 
     Raises ValueError for a URL, PermissionError if another user can write to the directory, and RuntimeError if another
-    job is using it.
+    job is using it. A call that would repeat an earlier run's append raises RuntimeError too.
     """
     gdask_compat.require("resumable jobs", "Run the job without gdask.resumable.")
     from gdask._adapter import resuming
+    from gdask._resume.declared import Declared
     from gdask._resume.job import Job
 
     path = os.fspath(directory)
     if not path or re.match(r"[\w+.-]{2,}:(//|:)", path):
         raise ValueError(f"gdask.resumable needs the path of a directory, got {path!r}; use a file system that all workers have mounted")
 
-    job = Job(os.path.abspath(os.path.expanduser(path)), ignore_code_changes)
+    caller = sys._getframe(2)  # behind contextlib's frame
+    declared = Declared(reuse, {**caller.f_globals, **caller.f_locals})
+    job = Job(os.path.abspath(os.path.expanduser(path)), declared, ignore_code_changes)
 
     def note_local_scheduler(_graph: object) -> None:
         if resuming.current() is job:

@@ -9,8 +9,8 @@ A function counts only by its name here. Its body is a separate Definition, so t
 from __future__ import annotations
 
 import copyreg
+import functools
 import hashlib
-import itertools
 import json
 import marshal
 import os
@@ -23,17 +23,20 @@ from typing import Any, NamedTuple
 
 import cloudpickle  # type: ignore[import-untyped]
 from dask._task_spec import TaskRef
+from dask.utils import methodcaller
 
-from gdask._resume import projectcode
+from gdask._code import definitions, references
 from gdask._resume.entries import name_of_class
-from gdask._resume.observer import MAX_PATHS
+from gdask._resume.known import CLOCK, is_known
+from gdask._resume.observer import URL
+from gdask._resume.stamps import MAX_PATHS, as_patterns
 
-MAX_SCANNED = 10_000  # items; the strings in a longer sequence are data, not paths
+MAX_WORD = 255  # characters in a file name
+MAX_SCANNED = 10_000  # items; the strings in a longer sequence are paths only if the first one is
 
 _PLAIN = frozenset([int, float, complex, bool, type(None), type(Ellipsis)])
 _SIMPLE = _PLAIN | {str}
-_URL = re.compile(r"([a-z][a-z0-9+]{1,20})://")
-_FILE_NAME = re.compile(r"[^\n\0]*(?:[/\\]|\.[A-Za-z]\w{0,9}$)[^\n\0]*")
+FILE_NAME = re.compile(r"(?=.*\w)[^\n\0]*(?:[/\\]|\.[A-Za-z]\w{0,9}$)[^\n\0]*")
 
 # What identifies objects whose pickles vary in ways that cannot affect a result, such as a random ID, by package and class.
 _IDENTITIES: dict[tuple[str, str], Callable[[Any], Any]] = {
@@ -59,11 +62,24 @@ class Mention(NamedTuple):
     subject: Any
 
 
-CODE = "code"  # the subject is a projectcode.Definition
+CODE = "code"  # the subject is a references.Definition
+USE = "use"  # a Use
+EXTERNAL = "external"  # a description of an input that is no file
 PATH = "path"  # a string that may be a path
 WORD = "word"  # one without a separator or extension, which more often is something else
-UNCHECKED = "unchecked"  # a description for the user
+METHOD = "method"  # the name of a method that is called on an input
+CACHE = "cache"  # a function with a cache; there is no subject
 OPAQUE = "opaque"  # the type of a part that cannot be pickled, and that the digest therefore does not cover
+
+
+class Use(NamedTuple):
+    """A function, class or module in a task, as `reuse` can name it."""
+
+    module: str
+    name: str
+    code: types.CodeType | None = None  # nothing else tells lambdas apart
+    is_known: bool = False
+    is_data: bool = False  # it is only the class of an argument, or a module
 
 
 def digest_of(*parts: bytes) -> bytes:
@@ -79,11 +95,11 @@ def _local_names() -> frozenset[str]:
 
 
 def without_excess_paths(mentions: set[Mention]) -> set[Mention]:
-    """Return mentions without their paths if they have too many to check for each task."""
+    """Return mentions with patterns instead of their paths if they have too many to check for each task."""
     if len(mentions) <= MAX_PATHS or len(paths := {mention for mention in mentions if mention.kind in (PATH, WORD)}) <= MAX_PATHS:
         return mentions
-    are_real = any(os.path.exists(mention.subject) for mention in itertools.islice(paths, MAX_PATHS))
-    return (mentions - paths) | ({Mention(UNCHECKED, f"a list of over {MAX_PATHS} paths")} if are_real else set())
+    covered = (os.path.join(os.curdir, path) if kind == WORD else path for kind, path in paths)
+    return (mentions - paths) | {Mention(PATH, pattern) for pattern in as_patterns(list(covered))}
 
 
 class Digester:
@@ -142,13 +158,20 @@ class Digester:
         if text in self._shuffle_ids:
             return b"shuffle"
 
-        if (url := _URL.match(text)) and url[1] != "file":
-            self.mentions.add(Mention(UNCHECKED, f"{url[0]} URLs"))  # the rest may contain a password
-        elif len(text) < 1024 and _FILE_NAME.fullmatch(text):
-            self.mentions.add(Mention(PATH, text.removeprefix("file://")))
+        if url := URL.match(text):
+            self.mentions.add(Mention(EXTERNAL, f"{url[0]} URLs"))  # the rest may contain a password
+        elif len(text) < 1024 and FILE_NAME.fullmatch(text):
+            self.mentions.add(Mention(PATH, text))
         elif text in self._local_names:
             self.mentions.add(Mention(WORD, text))
         return marshal.dumps(text, 2)
+
+    def add_word(self, text: str) -> None:
+        """Note a string that a function gets directly. It may name an output that does not exist yet, or the current time."""
+        if text in CLOCK:
+            self.mentions.add(Mention(EXTERNAL, "the clock"))
+        elif len(text) <= MAX_WORD and "://" not in text:
+            self.mentions.add(Mention(WORD, text))
 
     def digest_key(self, key: Any) -> bytes:
         """Like `digest`, but an attribute or option called "data" does not name the directory ./data."""
@@ -158,6 +181,9 @@ class Digester:
         kind = type(value)
         if kind is tuple or kind is list:
             if len(value) > MAX_SCANNED and _SIMPLE.issuperset(map(type, value)):
+                if FILE_NAME.fullmatch(str(value[0])[:1024]):
+                    self.mentions.update(Mention(PATH, pattern) for pattern in as_patterns(list(map(str, value))))
+                self.digest(value[0])  # it may be a URL
                 return [marshal.dumps(value, 2)]
             return [kind.__name__.encode(), *map(self.digest, value)]
         if kind is dict or kind is types.MappingProxyType:
@@ -167,18 +193,18 @@ class Digester:
         if kind in (bytes, bytearray, pickle.PickleBuffer):
             return [kind.__name__.encode(), hashlib.sha256(pickle.PickleBuffer(value).raw()).digest()]
         if kind is types.CodeType:
-            return [b"code", self.digest(projectcode.meaning_of(value))]
+            return [b"code", self.digest(definitions.meaning_of(value))]
         if isinstance(value, (types.FunctionType, type, types.ModuleType)):
             return self._definition_parts(value)
         return self._object_parts(value)
 
     def _definition_parts(self, value: Any) -> list[bytes]:
-        identity, definition = projectcode.identify(value)
-        self.mentions.add(Mention(CODE, definition))
+        identity, definition = references.identify(value)
+        self.mentions.update([Mention(CODE, definition), Mention(USE, use_of(value))])
         if isinstance(value, type):
             if value.__module__.startswith("partd") or value.__name__ == "maybe_buffered_partd":
                 raise UnstableError("a shuffle on disk")  # its tasks share a temporary directory; none can be repeated alone
-            if projectcode.is_project(str(value.__module__)) and self.classes.setdefault(name_of_class(value), value) is not value:
+            if references.is_project(str(value.__module__)) and self.classes.setdefault(name_of_class(value), value) is not value:
                 self.classes[name_of_class(value)] = None
         return [b"definition", self.digest(identity)]
 
@@ -201,12 +227,42 @@ class Digester:
 
         if isinstance(reduced, str):  # a global, such as a compiled function or one with a cache
             module = sys.modules.get(getattr(value, "__module__", None) or "")
+            self.mentions.add(Mention(USE, use_of(value)))
+            if hasattr(value, "cache_info"):
+                self.mentions.add(Mention(CACHE, None))
             return [b"global", reduced.encode(), self.digest(module), self.digest(getattr(value, "__wrapped__", None))]
 
         constructor, arguments, state, items, pairs = (*reduced, None, None, None)[:5]
         if state is getattr(value, "__dict__", NotImplemented):
             state = dict(sorted(vars(value).items()))  # the order of attributes has no meaning
+        elif kind is functools.partial:
+            state = (*state[:3], state[3] or None)  # looking at its attributes creates an empty dictionary
         parts = [b"object", *map(self.digest, (kind, constructor, arguments, state, items and list(items), pairs and list(pairs)))]
-        if kind.__module__.startswith("pandas"):
-            self.mentions = {mention for mention in self.mentions if mention.kind != WORD}  # names of columns
+        if kind.__module__.startswith("pandas"):  # names of columns, and data
+            self.mentions = {mention for mention in self.mentions if mention.kind not in (WORD, EXTERNAL)}
+        elif kind is types.BuiltinMethodType and value.__name__ in CLOCK:
+            self.mentions.add(Mention(USE, use_of(value)))
+        elif kind is methodcaller:
+            self.mentions.add(Mention(METHOD, value.method))
+            self.mentions.update([Mention(EXTERNAL, "the clock")] if value.method in CLOCK else [])
+            parts += map(self.digest, references.extensions(value.method))
+
+        if not (use := use_of(kind)).is_known:  # its class stands for whatever it consists of, unless the task calls it
+            inner = self.mentions if callable(value) else {mention for mention in self.mentions if mention.kind != USE}
+            self.mentions = inner | {Mention(USE, use._replace(is_data=not callable(value)))}
         return parts
+
+
+def use_of(value: Any) -> Use:
+    """Return the Use of a function, class, module or other global."""
+    if isinstance(value, types.ModuleType):
+        return Use(value.__name__, "", None, is_known(value.__name__), True)
+
+    module = str(getattr(value, "__module__", None) or type(value).__module__)
+    name = str(getattr(value, "__qualname__", None) or getattr(value, "__name__", ""))
+    if isinstance(value, types.FunctionType):  # its `__module__` may be that of a wrapped function, or a public alias
+        code = value.__code__
+        return Use(module, name, code if code.co_name == "<lambda>" else None, is_known(str(value.__globals__.get("__name__")), name))
+
+    is_record = isinstance(value, type) and (hasattr(value, "__dataclass_fields__") or issubclass(value, tuple))  # Dask rebuilds these
+    return Use(module, name, None, is_known(module, name), is_record)

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import base64
+import functools
 import io
 import json
 import os
 import pickle
 import shutil
+import stat
 import sys
+import tempfile
 import zlib
 from collections.abc import Container
 from contextlib import suppress
@@ -20,6 +23,7 @@ from distributed import Future
 MAX_INLINE = 512  # bytes; a smaller value is part of its log line, which costs less than a file
 MAX_RESERVE = 1 << 30  # bytes that values leave free for the job's own output, or a tenth of a smaller disk
 MODULE_PREFIX = "gdask-resume-"  # of this code's module name on workers
+WORKER_LOG = f"{os.urandom(8).hex()}.log"  # appends from several hosts to one file would overwrite each other on NFS
 
 
 def encode_line(*fields: Any) -> bytes:
@@ -49,10 +53,23 @@ def check_private(path: str, status: os.stat_result) -> None:
     """Raise PermissionError if another user can write to a path, since loading a pickle runs code."""
     if sys.platform == "win32":
         return
+
+    # In a shared directory such as /tmp, another user could mount their own volume at the path.
+    parent = os.path.dirname(os.path.abspath(path))
     if status.st_uid != os.geteuid():
-        raise PermissionError(f"{path} belongs to another user (ID {status.st_uid}); use a directory that you own")
+        is_volume = stat.S_ISDIR(status.st_mode) and not os.stat(parent).st_mode & stat.S_ISVTX
+        if status.st_uid != _owner_of_new_files(path if is_volume else parent):
+            raise PermissionError(f"{path} belongs to another user (ID {status.st_uid}); use a directory that you own")
     if status.st_mode & 0o022:
         raise PermissionError(f"other users can write to {path} (mode {status.st_mode & 0o777:o}); use a new directory, or run chmod go-w")
+
+
+@functools.lru_cache(64)
+def _owner_of_new_files(directory: str) -> int | None:
+    """Return who owns this user's new files. Some volumes, such as EFS access points, force one owner on all."""
+    with suppress(OSError), tempfile.NamedTemporaryFile(prefix=".owner-", dir=directory) as probe:
+        return os.fstat(probe.fileno()).st_uid
+    return None
 
 
 def write_value(value: Any, path: str, classes: Container[str]) -> dict[str, Any]:

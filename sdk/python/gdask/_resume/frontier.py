@@ -59,7 +59,8 @@ class Collector:
         # Nothing that is computed from an unnamed node is stored, so its inputs are needed to the end.
         kept = [*plan.outputs, *(used for key in names.unstable if key in plan.nodes for used in plan.nodes[key].dependencies)]
         inputs = {key: names.calls[key].inputs for key in plan.entry_ids}
-        frontier = Frontier(inputs, [call for key in kept for call in names.calls_of(key)])
+        starts = [used for key in plan.repeated for used in names.calls[key].inputs if used not in plan.repeated]  # of a resume
+        frontier = Frontier(inputs, [*starts, *(call for key in kept for call in names.calls_of(key))])
 
         for key, entry in plan.valid.items():
             if key not in plan.entry_ids:

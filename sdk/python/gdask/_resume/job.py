@@ -18,6 +18,8 @@ from dask.core import flatten
 from gdask import notices
 from gdask._adapter.graphs import Graph
 from gdask._resume import report, shuffles
+from gdask._resume.appends import Appends
+from gdask._resume.declared import Declared, Name
 from gdask._resume.frontier import Collector
 from gdask._resume.plan import Plan, Planner, Submitted
 from gdask._resume.runner import LESSON, UNLOADABLE
@@ -49,11 +51,12 @@ _current_get: ContextVar[_Get | None] = ContextVar("gdask_get", default=None)
 class Job:
     """Plans the graphs that clients submit inside a block. It implements gdask._adapter.resuming.Job."""
 
-    def __init__(self, directory: str, ignores_code: bool) -> None:
+    def __init__(self, directory: str, declared: Declared, ignores_code: bool) -> None:
         self._warned: set[str] = set()
         self._location = notices.location()  # of the with statement; workers' problems arrive on another thread
         self._store = Store(directory, self.warn)
-        self._planner = Planner(self._store, ignores_code)
+        self._planner = Planner(self._store, declared, ignores_code)
+        self.appends = Appends(self._store.root)
         self._collector = Collector(self._store)
         self._planning = threading.RLock()
 
@@ -61,6 +64,9 @@ class Job:
         self._futures: list[tuple[Any, list[Any]]] = []  # the client's futures and the keys of each computation that did not block
         self._unclaimed = {slot for slot, entries in self._store.attempts.items() if entries[0].finished_at}  # by this run so far
         self._has_reported = False
+
+        self._undeclared: set[Name] = set()  # what the user has been told about
+        self._advise(*report.at_stake(self._planner))
 
     def warn(self, kind: str, message: str) -> None:
         """Warn of the first problem of a kind."""
@@ -117,6 +123,7 @@ class Job:
 
         with self._planning:
             self._planner.can_load = bool(visible_to) or not hidden_from
+            self._planner.environment = client._gdask.code.environment
             plan = Plan(self._planner, graph.nodes, outputs)
             self._collector.follow(plan)
             self._report(plan)
@@ -151,6 +158,22 @@ class Job:
             print(report.describe(plan, self._planner, not self._has_reported), file=sys.stderr, flush=True)
             self._has_reported = True
 
+        calls = plan.names.calls
+        problems = {key: problem.undeclared for key, problem in plan.problems.items() if problem.undeclared}
+        seconds = sum(self._store.attempts[calls[key].name, self._planner.occurrences[calls[key].name]][0].seconds for key in problems)
+        missing = {name for steps in {calls[key].steps for key in plan.repeated} for name in self._planner.declared.missing(steps)}
+        self._advise(missing.union(*problems.values()), seconds if problems else None)
+
+        declared = (calls[key] for key in plan.repeated if not self._planner.declared.missing(calls[key].steps))
+        for cause in {cause for call in declared for cause in call.code.uncomparable}:
+            self.warn(cause, f"a resume repeats the tasks that use {cause}, since it cannot tell whether that has changed")
+
+    def _advise(self, missing: set[Name], seconds: float | None) -> None:
+        """Name each undeclared function once."""
+        if new := missing - self._undeclared:
+            self._undeclared |= new
+            print(report.advice(self._planner, new, self._undeclared, seconds), file=sys.stderr, flush=True)
+
     def _probe(self, client: Any) -> dict[str, bool]:
         """Return whether the directory is hidden from each worker. Workers that join later report it with their first task."""
         if client not in self._hidden_from:
@@ -183,8 +206,6 @@ class Job:
                 self.warn("unfinished", f"futures are still pending, so {self._store.root} is kept; wait for them inside the block")
             elif succeeded:
                 self._store.delete()
-                if leftovers := report.leftovers(self._planner):
-                    self.warn("leftovers", leftovers)
         finally:
             self._store.close()
 

@@ -4,28 +4,19 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from dask._task_spec import Alias, DataNode, Dict, GraphNode, Task, TaskRef
+from dask._task_spec import Alias, DataNode, Dict, GraphNode, NestedContainer, Task, TaskRef
 from dask.utils import M
 
-from gdask._resume import projectcode
-from gdask._resume.digests import CODE, OPAQUE, PATH, UNCHECKED, WORD, Digester, Mention, UnstableError, digest_of, without_excess_paths
+from gdask._code import references
+from gdask._resume.digests import CACHE, CODE, EXTERNAL, METHOD, OPAQUE, PATH, USE, WORD, Digester, Mention, UnstableError, digest_of
+from gdask._resume.known import CLOCK, is_observable, only_computes
+from gdask._resume.observer import Reach
 from gdask._resume.shuffles import is_barrier
+from gdask._resume.taskcode import Code, CodeIndex
 from gdask_pickle.runspecs import BARRIER_PREFIX
-
-MAX_WORD = 255  # characters in a file name
-
-
-class Code(NamedTuple):
-    """All definitions that a task can reach."""
-
-    id: str
-    definitions: list[list[str]]  # the label and digest of each
-    mentions: frozenset[Mention]  # of other kinds
-    is_project: bool  # whether any definition is the program's own
-    modules: tuple[tuple[str, str], ...]  # the name and digest of each of the project's modules that they are from
 
 
 @dataclass
@@ -35,8 +26,17 @@ class Call:
     name: str
     code: Code
     inputs: list[Any]  # the keys of other calls
-    paths: tuple[str, ...]
-    unchecked: list[str]
+    steps: frozenset[frozenset[Mention]]  # the uses and external inputs of each function call that Dask has fused into it
+    is_known: bool  # whether all its steps are known
+    reach: tuple[Any, ...]  # an observer.Reach, as workers can unpickle it
+
+
+@dataclass
+class _Step:
+    """One function call in a task, with its literal arguments."""
+
+    mentions: set[Mention] = field(default_factory=set)
+    keys: list[Any] = field(default_factory=list)  # of the nodes that it uses
 
 
 class _Node(NamedTuple):
@@ -56,14 +56,16 @@ class Names:
 
         self._digester = Digester(key.removeprefix(BARRIER_PREFIX) for key in nodes if is_barrier(key))
         self.classes = self._digester.classes
+        self._index = CodeIndex(self._digester)
         self._nodes = nodes
         self._named: dict[Any, _Node] = {}
         self._twins: Counter[bytes] = Counter()
-        self._definitions: dict[projectcode.Definition, tuple[str, set[Mention]]] = {}
-        self._code: dict[frozenset[Mention], Code] = {}
+        self._steps: list[_Step] = []  # of the node that is being described
+        self._step = _Step()  # the current one
+        self._kinds: dict[Any, Call] = {}  # a call for each combination of mentions; the tasks of a layer mostly share one
 
         # The order is depth first, by position of the arguments. Unlike the keys' order, it is the same in every run.
-        described: dict[Any, tuple[bytes, list[Any], set[Mention]]] = {}
+        described: dict[Any, tuple[bytes, list[Any], list[_Step]]] = {}
         pending = list(outputs)[::-1]
         while pending:
             key = pending[-1]
@@ -81,20 +83,34 @@ class Names:
         """Return the key of the call whose result a node has, if any."""
         return self._named[key].calls if key in self._named else []
 
-    def _describe(self, key: Any, node: GraphNode) -> tuple[bytes, list[Any], set[Mention]]:
-        """Return the digest of a node without its inputs, their keys in the order of use, and its mentions."""
+    def _describe(self, key: Any, node: GraphNode) -> tuple[bytes, list[Any], list[_Step]]:
+        """Return the digest of a node without its inputs, their keys in the order of use, and its steps."""
         positions: dict[Any, bytes] = {}
-        self._digester.mentions = set()
-        try:
-            digest = self._expression(node, lambda key: positions.setdefault(key, b"input%d" % len(positions)))
-            if opaque := [subject for kind, subject in self._digester.mentions if kind == OPAQUE]:
-                raise UnstableError(f"an argument that cannot be compared ({opaque[0].__name__})")
-        except Exception as error:
-            cause = str(error) if isinstance(error, UnstableError) else f"an argument that cannot be compared ({error!r})"
-            return b"", list(node.dependencies), {Mention(UNCHECKED, cause)}
 
+        def resolve(used: Any) -> bytes:
+            self._step.keys.append(used)
+            return positions.setdefault(used, b"input%d" % len(positions))
+
+        self._steps = []
+        self._enter(_Step())
+        try:
+            digest = self._expression(node, resolve)
+        except Exception as error:
+            self.unstable[key] = str(error) if isinstance(error, UnstableError) else f"an argument that cannot be compared ({error!r})"
+            return b"", list(node.dependencies), []
+
+        self._leave(self._step)
         unused = (key for key in node.dependencies.difference(positions) if not isinstance(self._nodes.get(key), DataNode))
-        return digest, [*positions, *unused], self._digester.mentions
+        return digest, [*positions, *unused], self._steps
+
+    def _enter(self, step: _Step) -> None:
+        self._step = step
+        self._digester.mentions = step.mentions
+
+    def _leave(self, outer: _Step) -> None:
+        self._step.mentions = self._digester.mentions
+        self._steps.append(self._step)
+        self._enter(outer)
 
     def _expression(self, node: Any, resolve: Callable[[Any], bytes]) -> bytes:
         """Return the digest of a node or one of its arguments. `resolve` returns the digest that stands for a key."""
@@ -102,8 +118,8 @@ class Names:
         if isinstance(node, TaskRef):
             return resolve(node.key)
         if not isinstance(node, GraphNode):
-            if type(node) is str and len(node) <= MAX_WORD and "://" not in node:  # it may name an output that does not exist yet
-                self._digester.mentions.add(Mention(WORD, node))
+            if type(node) is str:
+                self._digester.add_word(node)
             return digest(node)
         if isinstance(node, Alias):
             return resolve(node.target)
@@ -125,11 +141,19 @@ class Names:
             keys = (self._digester.digest_key(key) if type(key) is str else key for key in arguments[::2])
             arguments = (*keys, *arguments[1::2])
 
+        # A container is part of the call that gets it.
+        outer = self._step
+        if not isinstance(node, NestedContainer):
+            outer.mentions = self._digester.mentions
+            self._enter(_Step())
+
         parts = [digest(node.func), *(self._expression(argument, resolve) for argument in arguments)]
         for name, argument in node.kwargs.items():
             parts += b"keyword", name.encode(), self._expression(argument, resolve)
         if type(node) is not Task:
             parts.append(digest(getattr(node, "spec", None)))  # a barrier describes its shuffle
+        if self._step is not outer:
+            self._leave(outer)
         return digest_of(b"call", *parts)
 
     def _fused(self, resolve_outer: Callable[[Any], bytes], graph: Mapping[Any, Any], output: Any, keys: Any, *inputs: Any) -> bytes:
@@ -137,26 +161,27 @@ class Names:
         digests: dict[Any, bytes] = {}
 
         def resolve(key: Any) -> bytes:
-            if key not in digests and key in arguments:
-                digests[key] = self._expression(arguments[key], resolve_outer)
-            elif key not in digests:
-                digests[key] = self._expression(graph[key], resolve)
+            node = arguments[key] if key in arguments else graph[key]
+            if key not in digests or not isinstance(node, Task):  # each step that uses a literal mentions it
+                digests[key] = self._expression(node, resolve_outer if key in arguments else resolve)
             return digests[key]
 
         return resolve(output)
 
-    def _add(self, key: Any, node: GraphNode, digest: bytes, dependencies: list[Any], mentions: set[Mention]) -> None:
+    def _add(self, key: Any, node: GraphNode, digest: bytes, dependencies: list[Any], steps: list[_Step]) -> None:
         """Name a node whose dependencies have been visited."""
-        if not digest:
-            self.unstable[key] = mentions.pop().subject
-            return
         if unnamed := [dependency for dependency in dependencies if dependency not in self._named]:
             self.unstable[key] = self.unstable.get(unnamed[0], "a cycle")
             return
 
         inputs = [self._named[dependency] for dependency in dependencies]
+        mentions = [frozenset(step.mentions.union(*(self._named[used].mentions for used in step.keys))) for step in steps]
+        shape = frozenset(mentions), type(key) is tuple
+        if shape not in self._kinds and (opaque := [subject for step in mentions for kind, subject in step if kind == OPAQUE]):
+            self.unstable[key] = f"an argument that cannot be compared ({opaque[0].__name__})"
+            return
         if not isinstance(node, Task):
-            self._named[key] = inputs[0] if inputs else _Node(digest, [], mentions)
+            self._named[key] = inputs[0] if inputs else _Node(digest, [], mentions[0])
             return
 
         # Identical calls under different keys, as in a simulation, may have different results.
@@ -165,53 +190,34 @@ class Names:
         name = digest_of(name, b"%d" % self._twins[name])
         self._named[key] = _Node(name, [key], ())
 
-        mentions.update(*(named.mentions for named in inputs))
-        code = self._code_of(frozenset(mention for mention in mentions if mention.kind == CODE))
-        mentions = without_excess_paths(mentions) | code.mentions
-        takes_words = code.is_project or type(key) is not tuple  # for a step of a collection, they are names of columns
-        paths = [subject for kind, subject in mentions if kind == PATH or (kind == WORD and takes_words)]
-        unchecked = [subject for kind, subject in mentions if kind == UNCHECKED]
-        self.calls[key] = Call(name.hex(), code, [call for named in inputs for call in named.calls], tuple(set(paths)), unchecked)
+        kind = self._kinds.get(shape) or self._kinds.setdefault(shape, self._kind_of(*shape))
+        calls = [call for named in inputs for call in named.calls]
+        self.calls[key] = Call(name.hex(), kind.code, calls, kind.steps, kind.is_known, kind.reach)
 
-    def _code_of(self, direct: frozenset[Mention]) -> Code:
-        if direct not in self._code:
-            found = set(direct)
-            pending = _definitions_in(direct)
-            definitions = set()
-            while pending:
-                digest, mentions = self._definition(definition := pending.pop())
-                definitions.add((definition.label, digest))
-                pending += _definitions_in(mentions - found)
-                found |= mentions
+    def _kind_of(self, steps: frozenset[frozenset[Mention]], is_partition: bool) -> Call:
+        """Return a call without its name and inputs."""
+        code = self._index.code_of(frozenset(subject for step in steps for kind, subject in step if kind == CODE))
+        library_paths: set[str] = set()
+        paths = set(code.paths)
+        declarable = set()
+        is_known = True
+        is_seen = code.is_observable
+        opens_urls = False
+        for step in steps:
+            uses = [subject for kind, subject in step if kind == USE]
+            if all(use.is_known for use in uses):  # in a step of a collection, words are names of columns
+                library_paths.update(subject for kind, subject in step if kind == PATH or (kind == WORD and not is_partition))
+            else:
+                paths.update(subject for kind, subject in step if kind in (PATH, WORD))
+                is_known = False
+                is_seen &= all(is_observable(use.module) or references.is_project(use.module) for use in uses)
 
-            listed = sorted(map(list, definitions))
-            others = frozenset(without_excess_paths({mention for mention in found if mention.kind != CODE}))
-            homes = sorted({definition.module for definition in _definitions_in(found)})
-            modules = tuple((module, digest) for module in homes if (digest := projectcode.digest_of_module(module)))
-            is_project = any(not label.startswith(projectcode.PACKAGE) for label, _ in listed)
-            self._code[direct] = Code(digest_of(ascii(listed).encode()).hex()[:16], listed, others, is_project, modules)
-        return self._code[direct]
+            has_output = any(kind == METHOD and subject.startswith(("to_", "save", *CLOCK)) for kind, subject in step)
+            is_plain = not has_output and all(only_computes(use.module) for use in uses)
+            opens_urls |= not is_plain
+            declarable.add(frozenset(mention for mention in step if mention.kind == USE or (mention.kind == EXTERNAL and not is_plain)))
 
-    def _definition(self, definition: projectcode.Definition) -> tuple[str, set[Mention]]:
-        if definition not in self._definitions:
-            mentions = self._digester.mentions = set()
-            try:
-                content, used = definition.content()
-                mentions.update(Mention(CODE, other) for other in used)
-                digest = self._digester.digest(content)
-                unknown = [subject for kind, subject in mentions if kind == OPAQUE]
-            except Exception as error:
-                digest = b""
-                unknown = [type(error)]
-
-            if unknown:  # such as a module's connection, which workers create by importing the module
-                digest += self._digester.digest(projectcode.sources_of(definition.module))
-            if definition in projectcode.HIDDEN_INPUTS.values() or any(kind.__module__ != "_thread" for kind in unknown):
-                mentions.add(Mention(UNCHECKED, definition.label))
-            self._definitions[definition] = digest_of(digest).hex()[:16], mentions
-        return self._definitions[definition]
-
-
-def _definitions_in(mentions: Iterable[Mention]) -> list[projectcode.Definition]:
-    """Return definitions in a fixed order, since the digest of a cycle depends on where the walk enters it."""
-    return sorted((subject for kind, subject in mentions if kind == CODE), key=lambda definition: definition.label)
+        kinds = {kind for step in steps for kind, _ in step}
+        keeps_state = not is_known and (CACHE in kinds or code.keeps_state or not is_seen)
+        reach = Reach(tuple(library_paths), tuple(paths), code.patterns, code.sources, is_seen, keeps_state, opens_urls, METHOD in kinds)
+        return Call("", code, [], frozenset(declarable), is_known, tuple(reach))

@@ -1,77 +1,97 @@
 """Observe the files and services that a task uses. This module also runs on workers; see shipping.py.
 
-An audit hook sees what Python code opens. Compiled code is invisible to it, so the paths that a task has the names of count too.
+An audit hook sees what Python code opens. Libraries such as PyArrow open files in compiled code, but first expand "~" in
+their paths. For any other code, everything that the task has the name of counts.
 """
 
 from __future__ import annotations
 
 import functools
+import importlib.util
 import os
+import pathlib
 import re
 import stat
 import sys
 import threading
-from collections import Counter
 from collections.abc import Iterable
 from contextlib import suppress
 from contextvars import ContextVar
 from types import FrameType
-from typing import Any
+from typing import Any, NamedTuple
 
 from distributed.utils import thread_state  # type: ignore[attr-defined]
 
+from gdask._resume.entries import WORKER_LOG, append_lines, encode_line
+from gdask._resume.sharedfiles import forget, keep, shared_files, with_sent_code
 from gdask._resume.stamps import (
     APPENDED,
     CREATED,
+    MAX_PATHS,
     NAMED,
     READ,
     RELATIVE,
-    TREE,
+    UPDATED,
     WRITTEN,
-    content_stamp_of,
-    parents_of,
+    File,
+    as_patterns,
     stamp_of,
     stat_of,
     tail_of,
-    tree_of,
 )
 
-MAX_PATHS = 100  # that one task or one of its inputs may name; every task would otherwise check a list of all files
-MIN_SERIES = 4  # files with the same directory and extension, of which a task probably uses only some
+URL = re.compile(r"(?!file:)[a-z][a-z0-9+]{1,20}(?:://|::)")
 
-_UNCHECKED = {
-    "socket.connect": "the network",
-    "sqlite3.connect": "a database",
-    "subprocess.Popen": "another program",
-    "os.system": "another program",
-    "os.posix_spawn": "another program",
-    "os.fork": "another program",
-}
+_PROGRAMS = ("subprocess.Popen", "os.system", "os.posix_spawn", "os.fork")
+_EXTERNAL = {"socket.connect": "the network", "sqlite3.connect": "a database", **dict.fromkeys(_PROGRAMS, "another program")}
+_LISTS = ("os.listdir", "os.scandir")
 _THREAD_EVENTS = ("_thread.start_new_thread", "_thread.start_joinable_thread")
-_EVENTS = frozenset(["open", "os.listdir", "os.scandir", "os.rename", "os.link", "os.mkdir", "os.remove", *_THREAD_EVENTS, *_UNCHECKED])
-_SYSTEM = ("/proc/", "/sys/", os.path.dirname(functools.__file__) + os.sep)
-# The packages whose files are not the task's.
-_MACHINERY = re.compile(r"importlib|_frozen_importlib\w*|linecache|distributed|zict|gdask(_tasks|_worker|_program|_compat|-.*)?")
+_UNAUDITED = {(os, "stat"): "test", (os, "lstat"): "test", (os, "access"): "test", (os.path, "expanduser"): "expand"}
+_EVENTS = frozenset(
+    ["open", "os.rename", "os.link", "os.symlink", "os.mkdir", "os.remove", "pickle.find_class", "test", "expand", *_LISTS]
+).union(_THREAD_EVENTS, _EXTERNAL)
+_SYSTEM = ("/proc/", "/sys/", "/dev/fd/", os.path.dirname(functools.__file__) + os.sep)
+_WORKER = re.compile(r"distributed|zict|gdask(_tasks|_worker|_program|_compat|-.*)?")  # the packages of the worker itself
+_MODULE_SEARCHES = ("_frozen_importlib_external", "importlib._bootstrap_external", "importlib.metadata")
 
 _current: ContextVar[Observer | None] = ContextVar("gdask_observer", default=None)  # asyncio passes it on to other threads
 _running: set[Observer] = set()
 
 
+class Reach(NamedTuple):
+    """What the client has found in a task's code and arguments."""
+
+    library_paths: tuple[str, ...]  # the strings that may be paths, in its known steps
+    paths: tuple[str, ...]  # the same, in its other steps
+    patterns: tuple[str, ...]  # the paths that its code may build
+    sources: frozenset[str]  # the files that are compared as code
+    is_observable: bool  # whether it opens files only in ways that this module sees
+    keeps_state: bool  # whether it may leave something in memory for other tasks
+    opens_urls: bool  # whether it may open a URL among its inputs
+    calls_methods: bool  # whether it calls methods of its inputs by name
+
+
 class Observer:
     """A context manager that notes what one execution of a task uses."""
 
-    def __init__(self, names: Iterable[Any]) -> None:
-        self.unchecked: set[str] = set()  # what the task used that a later run cannot check
-        self._opened: dict[str, tuple[str, Any]] = {}  # the use of each path, and its stamp before it was read
+    def __init__(self, directory: str, entry: str, reach: Reach, inputs: Iterable[Any]) -> None:
+        self.external: set[str] = set()  # what the task used apart from files
+        self._directory = directory
+        self._entry = entry
+        self._reach = reach
+        self._is_observable = reach.is_observable
+        self._opened: dict[str, tuple[str, Any]] = {}  # the use of each path, and its stamp before that
         self._named: dict[str, os.stat_result | None] = {}  # with their status before the task
-        self._databases: set[str] = set()
+        self._expanded: set[str] = set()  # the named paths that a library was seen to get
         self._relative: set[str] = set()  # the paths that depend on the working directory
-        for value in names:
-            is_collection = type(value) in (list, tuple, set, dict) and len(value) <= MAX_PATHS
-            self.add_names((value.values() if type(value) is dict else value) if is_collection else [value])
+
+        self._library_paths = set(self.add_names(reach.library_paths))
+        self._library_paths.difference_update(self.add_names(reach.paths))
+        for value in inputs:
+            self.add_value(value)
 
     def __enter__(self) -> None:
-        _install_hook()
+        _install_hooks()
         self._token = _current.set(self)
         _running.add(self)
 
@@ -79,132 +99,201 @@ class Observer:
         _running.discard(self)
         _current.reset(self._token)
 
-    def add_names(self, values: Iterable[Any]) -> None:
-        """Note the values that may be paths."""
-        for path in filter(None, map(self._resolve, values)):
-            if not path.endswith(".py"):  # such as __file__; code is compared by its meaning
-                self._named.setdefault(path, stat_of(path))
+    def add_value(self, value: Any) -> None:
+        """Note the paths in an input or a result."""
+        items = list(value.values() if type(value) is dict else value) if type(value) in (list, tuple, set, dict) else [value]
+        if len(items) <= MAX_PATHS:
+            self.add_names(items)
+        elif isinstance(items[0], (str, os.PathLike)) and not self._is_observable:
+            self.add_names(as_patterns(list(map(str, items))))
+
+    def add_names(self, values: Iterable[Any]) -> list[str]:
+        """Note the values that may be paths, and return those paths."""
+        paths = list(filter(None, map(self._resolve, values)))
+        for path in paths:
+            if path not in self._named:
+                self._named[path] = stat_of(path)
+        return paths
 
     def _resolve(self, name: Any) -> str:
-        if (path := _data_path(name)) and not os.path.isabs(name):
+        """Return an absolute path, or "" for a value that is no path, and for installed files and compared code."""
+        if not isinstance(name, (str, bytes, os.PathLike)):
+            return ""
+
+        try:
+            text = os.fsdecode(name) if len(os.fspath(name)) < 4096 else ""
+            if URL.match(text):
+                self.external.update(["a URL"] if self._reach.opens_urls else [])
+                return ""
+
+            text = text.removeprefix("file://")
+            text = os.path.expanduser(text) if text.startswith("~/") else text
+            path = os.path.abspath(text) if text.strip("/~") else ""
+            if f"{os.sep}__pycache__" in path:
+                path = importlib.util.source_from_cache(path)
+        except Exception:  # from the object's own method, a deleted working directory, or a temporary file of bytecode
+            return ""
+
+        if "site-packages" in path or "dist-packages" in path or path.startswith(_SYSTEM) or path in self._reach.sources:
+            return ""
+        if not os.path.isabs(text):
             self._relative.add(path)
         return path
 
     def handle(self, event: str, arguments: tuple[Any, ...]) -> None:
         """Note an audit event."""
-        if event in _UNCHECKED:
-            self.unchecked.add(_UNCHECKED[event])
+        if event in _EXTERNAL:
+            self.external.add(_EXTERNAL[event])
 
         if event == "open":
             self._open(arguments[0], arguments[2])
-        elif event in ("os.listdir", "os.scandir"):
-            self._open(arguments[0] or os.curdir, os.O_RDONLY)
-        elif event in ("os.rename", "os.link"):
-            self._open(arguments[1], os.O_WRONLY)
-        elif event == "os.mkdir" and (path := self._resolve(arguments[0])):
-            self._opened[path] = CREATED, True
+        elif event in _LISTS:
+            self._note(self._resolve(arguments[0] or os.curdir), READ)
+        elif event == "test" and (path := self._resolve(arguments[0])):
+            self._note(path, CREATED if os.path.isdir(path) else READ)
+        elif event == "expand":
+            self._expand(arguments[0])
+        elif event in ("os.rename", "os.link", "os.symlink"):
+            self._note(self._resolve(arguments[1]), WRITTEN)
+        elif event == "os.mkdir":
+            self._note(self._resolve(arguments[0]), CREATED)
         elif event == "os.remove" and arguments[1] == -1 and (path := self._resolve(arguments[0])):
             self._opened[path] = READ, None  # it must still be missing
-        elif event == "subprocess.Popen" and isinstance(arguments[1], (list, tuple)):
-            self.add_names(arguments[1][1:])
-        elif event == "sqlite3.connect":  # a change would repeat the transactions of all tasks that share the file
-            self._databases.add(_data_path(arguments[0]))
+        elif event == "pickle.find_class":  # a model from a file brings its class's code
+            self._note(self._resolve(getattr(sys.modules.get(arguments[0]), "__file__", None)), READ)
+        elif event == "sqlite3.connect" and (path := self._resolve(re.sub(r"^file:(//)?|\?.*", "", os.fsdecode(arguments[0])))):
+            self._note(path, UPDATED)
+            self._note(f"{path}-wal", UPDATED)
+        elif event in _PROGRAMS:
+            self._is_observable = False
+            command = arguments[1 if event != "os.system" else 0] if arguments else ()
+            for argument in command if isinstance(command, (list, tuple)) else [command]:
+                self.add_names([argument, *re.split(r"[\s'\"=<>|;]+", os.fsdecode(argument))])
         elif event in _THREAD_EVENTS:
             vars(arguments[0].__self__)["gdask_observer"] = self
 
     def _open(self, name: Any, flags: int) -> None:
-        if not (path := self._resolve(name)):
+        path = self._resolve(name)
+        if flags & os.O_APPEND and not flags & os.O_RDWR:
+            self._note(path, APPENDED)
+        elif flags & (os.O_WRONLY | os.O_RDWR):
+            self._note(path, WRITTEN)
+        elif path and os.path.isdir(path):  # the events for the files that are opened through it lack its path
+            self._expand(path)
+        else:
+            self._note(path, READ)
+
+    def _expand(self, name: Any) -> None:
+        for path in self.add_names([name]):
+            self._expanded.add(path)
+            if not os.path.isdir(path):
+                self._keep(READ, path, stamp_of(self._named[path]))
+
+    def _note(self, path: str, use: str) -> None:
+        earlier, stamp = self._opened.get(path, ("", None))
+        if not path or earlier in (use, WRITTEN, UPDATED) or (earlier and use == READ and earlier != CREATED):
+            return
+        if use == CREATED and earlier == READ and stamp:  # it has been listed
             return
 
-        use, _ = self._opened.get(path, ("", None))
-        if flags & os.O_APPEND and not flags & os.O_RDWR and use != WRITTEN:
-            self._opened[path] = APPENDED, None
-        elif flags & (os.O_WRONLY | os.O_RDWR):
-            self._opened[path] = WRITTEN, None
-        elif not use:
-            self._opened[path] = READ, stamp_of(stat_of(path))
+        stamp = stamp_of(stat_of(path))
+        self._opened[path] = use, stamp
+        if use in (READ, UPDATED):
+            self._keep(READ, path, stamp)
+        elif use != CREATED and (self._expanded or not self._is_observable):
+            # If the task is killed, its peers must know that the unfinished file in their directory is no input.
+            append_lines(os.path.join(self._directory, WORKER_LOG), encode_line("writing", self._entry, path))
+
+    def _keep(self, use: str, path: str, stamp: Any) -> None:
+        # This cannot wait for the end of the task, since another thread may use its cache before that.
+        if self._reach.keeps_state and path not in self._library_paths:
+            keep((use, path, stamp))
 
     def has_effects(self) -> bool:
         """Return whether the task was seen doing more than reading files."""
-        return bool(self.unchecked) or any(use != READ for use, _ in self._opened.copy().values())
+        return bool(self.external) or any(use not in (READ, CREATED) for use, _ in self._opened.copy().values())
 
-    def files(self, own_directory: str, probes_files: bool) -> list[tuple[str, str, Any]]:
-        """Return the use, the path and the stamp of each file, once the task has finished."""
-        files = []
-        for path, (use, before) in self._opened.copy().items():
-            status = stat_of(path)
-            is_file = status and stat.S_ISREG(status.st_mode)
-            if use == READ and (is_file or before is None or os.path.isdir(path)):  # not devices, or what the task has deleted
-                files.append((READ, path, before))
-            elif use == CREATED and os.path.isdir(path):
-                files.append((CREATED, path, True))
-            elif status and is_file:
-                files.append((use, path, tail_of(path, status.st_size) if use == APPENDED else stamp_of(status)))
+    def files(self) -> list[File]:
+        """Return what a later run must check, once the task has finished."""
+        files = [file for path, (use, before) in self._opened.copy().items() if (file := _after_use(use, path, before))]
+        recorded = {path for use, path, _ in files if use != CREATED and not os.path.isdir(path)}
+        listed = set() if self._is_observable else set(filter(None, map(self._resolve, self._reach.patterns)))
 
-        if self._named:
-            files += self._named_files(own_directory)
-        if probes_files:
-            missing = (path for path, before in self._named.items() if not before and not stat_of(path))
-            files += [(NAMED, path, None) for path in missing]
+        for path, before in self._named.copy().items():
+            status = None if path in recorded else stat_of(path)
+            is_used = path in self._expanded or not (self._is_observable or path in self._library_paths)
+            if status and stat.S_ISREG(status.st_mode):
+                files.append((NAMED if stamp_of(before) == stamp_of(status) else WRITTEN, path, stamp_of(status)))
+            elif (status and stat.S_ISDIR(status.st_mode) and is_used) or "*" in path:
+                listed.add(path)
+            elif not status and is_used and path not in self._opened:
+                files.append((NAMED, path, None))
+
+        shared = shared_files(self._directory)
+        files += [shared.listing(path, self._entry.partition(".")[0], self._reach.sources) for path in listed]
+        for file in files if self._reach.keeps_state else ():
+            if file[0] == NAMED or file[1] in listed:
+                self._keep(*file)
+
         if any(path in self._relative for _, path, _ in files):
             files.append((RELATIVE, os.getcwd(), None))
-        return files
-
-    def _named_files(self, own_directory: str) -> list[tuple[str, str, Any]]:
-        found = {path: status for path in self._named.keys() - self._databases if (status := stat_of(path))}
-        series = Counter(map(_series_of, found))
-        opened_series = {_series_of(path) for path in found if path in self._opened and series[_series_of(path)] >= MIN_SERIES}
-        explained = parents_of([*self._opened, *found, own_directory + os.sep])  # the task uses specific files in these
-
-        files: list[tuple[str, str, Any]] = []
-        for path, status in found.items():
-            before = self._named[path]
-            if stat.S_ISREG(status.st_mode) and path not in self._opened and _series_of(path) not in opened_series:
-                files.append((NAMED, path, content_stamp_of(status)))
-                if content_stamp_of(before) not in (None, content_stamp_of(status)):  # either an output, or an input that was replaced
-                    self.unchecked.add("the earlier content of a file that changed while the task ran")
-            elif stat.S_ISDIR(status.st_mode) and path not in explained:
-                # A directory that gains files while the task runs is an output, whose state says nothing about this task.
-                is_output = before is None or before.st_mtime_ns != status.st_mtime_ns
-                files.append((TREE, path, None if is_output else _cached_tree(path, own_directory, status.st_mtime_ns)))
-        return files
+        if self._reach.keeps_state:
+            forget(path for use, path, _ in files if use == WRITTEN)
+            files.append(shared.kept())
+        return with_sent_code(files)
 
 
-@functools.lru_cache(128)
-def _cached_tree(directory: str, _run: str, _modified: int) -> str | None:
-    """Spare each task a walk of a shared directory. An outdated digest only causes a recomputation."""
-    return tree_of(directory)
+def _after_use(use: str, path: str, before: Any) -> File | None:
+    """Return the record of a path that a task has opened, or None for a device or a temporary file."""
+    status = stat_of(path)
+    is_file = status and stat.S_ISREG(status.st_mode)
+    is_directory = status and stat.S_ISDIR(status.st_mode)
+    if use == UPDATED and before != stamp_of(status):
+        return UPDATED, path, [stamp_of(status), before]
+    if use in (READ, UPDATED):
+        return (READ, path, before) if is_file or is_directory or before is None else None
+    if use == CREATED:
+        return (CREATED, path, True) if is_directory else None
+    if status and (is_file or is_directory):
+        return use, path, tail_of(path, status.st_size) if use == APPENDED else stamp_of(status)
+    return None
 
 
-def _series_of(path: str) -> tuple[str, str]:
-    return os.path.dirname(path), os.path.splitext(path)[1]
+class _Reported:
+    """Stands in for a function that takes a path and has no audit event."""
 
+    def __init__(self, function: Any, event: str) -> None:
+        functools.update_wrapper(self, function)
+        self._function = function
+        self._event = event
 
-def _data_path(name: Any) -> str:
-    """Return an absolute path, or "" for a value that is no path, and for installed and system files."""
-    if not isinstance(name, (str, bytes, os.PathLike)):
-        return ""
+    def __call__(self, *arguments: Any, **keywords: Any) -> Any:
+        if _running and arguments and keywords.get("dir_fd") is None:
+            _audit(self._event, arguments, 2)
+        return self._function(*arguments, **keywords)
 
-    try:
-        text = os.fspath(name)
-        path = os.path.abspath(os.fsdecode(text)) if 0 < len(text) < 4096 else ""
-    except Exception:  # from the object's own method, or the working directory was deleted
-        return ""
-    is_code = "site-packages" in path or "dist-packages" in path
-    return "" if is_code or path.startswith(_SYSTEM) else path
+    def __reduce__(self) -> tuple[Any, ...]:
+        return getattr, (os.path if self._event == "expand" else os, self._function.__name__)
 
 
 @functools.cache
-def _install_hook() -> None:
+def _install_hooks() -> None:
     sys.addaudithook(_audit)
+    for (module, name), event in _UNAUDITED.items():
+        original = getattr(module, name)
+        setattr(module, name, reported := _Reported(original, event))
+        for functions in (os.supports_dir_fd, os.supports_effective_ids, os.supports_fd, os.supports_follow_symlinks):
+            functions.update([reported] if original in functions else [])
+    if accessor := getattr(pathlib, "_NormalAccessor", None):  # Python 3.10 has its own reference
+        accessor.stat = os.stat
 
 
-def _audit(event: str, arguments: tuple[Any, ...]) -> None:
+def _audit(event: str, arguments: tuple[Any, ...], depth: int = 1) -> None:
     if event not in _EVENTS or not _running:
         return
 
     observer = _current.get() or vars(threading.current_thread()).get("gdask_observer")
-    if (observer is None and not _may_work_for_task()) or _is_machinery(sys._getframe().f_back):
+    if (observer is None and not _may_work_for_task()) or _is_workers_own(sys._getframe(depth), event):
         return
 
     # A thread that has outlived its task, as in a pool, may be working for any other.
@@ -218,11 +307,12 @@ def _may_work_for_task() -> bool:
     return sys.version_info < (3, 12) and not hasattr(thread_state, "key") and threading.current_thread() is not threading.main_thread()
 
 
-def _is_machinery(frame: FrameType | None) -> bool:
-    """Return whether the import system or the worker is the caller, as for the files of a shuffle."""
+def _is_workers_own(frame: FrameType | None, event: str) -> bool:
+    """Return whether the worker is the caller, as for the files of a shuffle, or Python is searching its path for modules."""
     while frame:
-        package = str(frame.f_globals.get("__name__")).partition(".")[0]
-        if _MACHINERY.fullmatch(package):
+        module = str(frame.f_globals.get("__name__"))
+        package = module.partition(".")[0]
+        if _WORKER.fullmatch(package) or (event in _LISTS and module.startswith(_MODULE_SEARCHES)):
             return True
         if package not in sys.stdlib_module_names and package != "tornado":
             return False

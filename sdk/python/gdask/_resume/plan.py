@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import os
 import sys
 import time
@@ -12,13 +13,14 @@ from typing import Any, NamedTuple
 from dask._task_spec import GraphNode, Task
 from dask.utils import key_split
 
-from gdask._resume import projectcode, runner, validity
+from gdask._resume import runner, validity
+from gdask._resume.declared import Declared
 from gdask._resume.entries import drop_value, fingerprint_of
 from gdask._resume.names import Call, Names
 from gdask._resume.shipping import RemoteTask
 from gdask._resume.shuffles import is_barrier
 from gdask._resume.store import Entry, Store
-from gdask._resume.validity import Checker, Problem, Usage
+from gdask._resume.validity import Checker, Outputs, Problem
 
 
 class Submitted(NamedTuple):
@@ -32,10 +34,12 @@ class Submitted(NamedTuple):
 class Planner:
     """What the computations of one run share."""
 
-    def __init__(self, store: Store, ignores_code: bool) -> None:
+    def __init__(self, store: Store, declared: Declared, ignores_code: bool) -> None:
         self.store = store
+        self.declared = declared
         self.ignores_code = ignores_code
-        self.usage = Usage(store.entries.values())
+        self.outputs = Outputs(store)
+        self.environment = ""  # the ID of the code that the client sends
         self.can_load = True  # false if no worker can see the directory
         self.occurrences: Counter[str] = Counter()  # the number of computations so far that had each name
         self.submitted: dict[Any, Submitted] = {}  # by key
@@ -44,7 +48,7 @@ class Planner:
         """Prepare to plan a computation again, such that it reuses what its first attempt has finished."""
         self.occurrences.subtract(names)
         self.store.read_runs([self.store.run_directory])
-        self.usage = Usage(self.store.entries.values())
+        self.outputs = Outputs(self.store)
 
 
 class Plan:
@@ -54,7 +58,6 @@ class Plan:
         self._planner = planner
         self.names = Names(nodes, outputs)
         self.outputs = outputs
-        self.modules = projectcode.loaded_modules()
 
         self.valid: dict[Any, Entry] = {}  # the entry of each call that an earlier run has finished, by key
         self.problems: dict[Any, Problem] = {}  # why each call that is submitted has to run
@@ -62,16 +65,22 @@ class Plan:
         self.entry_ids: dict[Any, str] = {}  # of the calls that run
         self._shared_ids: dict[Any, str] = {}  # of the calls that a pending computation runs too
         self._superseded: list[str] = []
+        self._agrees = functools.cache(self._agree)
 
+        self.repeated: set[Any] = set()  # the calls that a resume with the same `reuse` would run again
         self._users = defaultdict(list)
         for key, call in self.names.calls.items():
+            if planner.declared.missing(call.steps) or call.code.uncomparable or not self.repeated.isdisjoint(call.inputs):
+                self.repeated.add(key)
             for used in call.inputs:
                 self._users[used].append(key)
 
         self.nodes: dict[Any, GraphNode] = {}  # the graph to submit, as the scheduler should see it
         self.specs: dict[Any, GraphNode] = {}  # the same, as workers should run it
 
-        self.checker = Checker(planner.store, planner.usage, {call.name: call for call in self.names.calls.values()}, planner.ignores_code)
+        by_name = {call.name: call for call in self.names.calls.values()}
+        self.checker = Checker(planner.store, planner.outputs, by_name, planner.declared, planner.environment, planner.ignores_code)
+        self._outvoted: set[Any] = set()  # the calls whose results come from another execution of an input than the chosen one
         problems = {key: self._find_entry(key, call) for key, call in self.names.calls.items()}
         self._cull(nodes, problems)
         self._record()
@@ -88,6 +97,10 @@ class Plan:
         problem = None
         for entry in (entry for entry in attempts if entry.finished_at):
             found = self.checker.problem_of(entry)
+            if found is None and not all(map(self._fits, call.inputs, entry.inputs)):
+                self._outvoted.add(key)
+                problem = problem or Problem(validity.DIFFERS)
+                continue
             if found is None:
                 self.valid[key] = entry
                 return Problem(validity.DROPPED)
@@ -97,6 +110,16 @@ class Plan:
                 drop_value(entry.directory, entry.value)
             problem = problem or found
         return problem or Problem(validity.UNFINISHED if attempts else validity.NEW)
+
+    def _fits(self, key: Any, entry_id: str) -> bool:
+        """Return whether an entry equals the one that was chosen for a call. A run without `reuse` may have drawn another sample."""
+        return self._agrees(self.valid[key].id, entry_id) if key in self.valid else key not in self._outvoted
+
+    def _agree(self, *ids: str) -> bool:
+        first, second = map(self._planner.store.entries.__getitem__, ids)
+        if first is second or (first.value and second.value):
+            return bool(fingerprint_of(first.value) == fingerprint_of(second.value))
+        return all(map(self._agrees, first.inputs, second.inputs))
 
     def _cull(self, nodes: Mapping[Any, GraphNode], problems: dict[Any, Problem]) -> None:
         """Walk back from the outputs until each path reaches a stored value."""
@@ -151,14 +174,16 @@ class Plan:
         self.entry_ids = {key: self._shared_ids.get(key) or f"{computation}.{number}" for number, key in enumerate(self.problems)}
         ids = {key: entry.id for key, entry in self.loaded.items()} | self.entry_ids
 
-        lines: list[tuple[Any, ...]] = [("computation", computation, validity.working_directory(), self.modules)]
+        lines: list[tuple[Any, ...]] = [("computation", computation, validity.working_directory(), time.time())]
         lines += [("superseded", entry_id) for entry_id in self._superseded]
         lines += {call.code.id: ("code", call.code.id, call.code.definitions) for call in self.names.calls.values()}.values()
         for key in self.entry_ids.keys() - self._shared_ids:
             call = self.names.calls[key]
-            lines.append(("task", ids[key], call.name, self._planner.occurrences[call.name], call.code.id, [ids[k] for k in call.inputs]))
+            inputs = [ids[used] for used in call.inputs]
+            missing = self._planner.declared.missing(call.steps)
+            lines.append(("task", ids[key], call.name, self._planner.occurrences[call.name], call.code.id, inputs, missing))
             if is_barrier(key):  # the scheduler reads it, so it stays as it is, and is valid whenever its inputs are
-                lines.append(("result", ids[key], time.time(), [], [], None))
+                lines.append(("result", ids[key], time.time(), [], [], None, 0, []))
         store.write(lines)
 
         self.specs = self.nodes.copy()
@@ -169,10 +194,8 @@ class Plan:
             node: Any = self.nodes[key]
             if not is_barrier(key):
                 call = self.names.calls[key]
-                assignment = runner.Assignment(
-                    store.run_directory, ids[key], call.paths, projectcode.FILE_PROBES in call.unchecked, storing[key], classes,
-                    call.code.modules, expected.get(key),
-                )  # fmt: skip
+                fields = call.reach, storing[key], classes, call.code.modules, expected.get(key)
+                assignment = runner.Assignment(store.run_directory, ids[key], *fields)
                 self.specs[key] = RemoteTask(key, node.func, runner.RecordedTask, node, tuple(assignment))
 
         for key, entry in self.loaded.items():
@@ -196,7 +219,7 @@ class Plan:
         # Only a library's step is ever repeated to save time. It has one user, so no two results can come from different executions.
         storing = {}
         for key in self.problems:
-            is_optional = users[key] == 1 and key not in outputs and not calls[key].code.is_project and not calls[key].unchecked
+            is_optional = users[key] == 1 and key not in outputs and calls[key].is_known
             storing[key] = runner.IF_COSTLY if is_optional and not any(map(is_barrier, calls[key].inputs)) else runner.ALWAYS
 
         # The inputs of a barrier have sent their data to other workers, and their values mean nothing later.

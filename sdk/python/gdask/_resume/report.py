@@ -1,29 +1,28 @@
-"""Tell the user what a computation reuses, what it runs and why, and what was not checked."""
+"""Tell the user what a computation reuses, what it runs and why, and what `reuse` could save."""
 
 from __future__ import annotations
 
 import os
 import time
 from collections import Counter, defaultdict
-from collections.abc import Iterable
-from typing import Any
+from collections.abc import Collection, Iterable
 
 from dask.utils import format_time, key_split
 
 from gdask._resume import validity
+from gdask._resume.declared import Name
 from gdask._resume.plan import Plan, Planner
-from gdask._resume.stamps import TREE, WRITTEN, current_stamp
-from gdask._resume.store import Entry
 
 MAX_LISTED = 4  # names in a line
 
-_NEVER_CHECKED = "databases, object stores, environment variables, other programs, workers' memory, and files that only compiled code opens"
 _REASONS = {
     validity.UNFINISHED: "not finished before",
     validity.NEW: "new, or with other arguments or inputs",
     validity.DROPPED: "needed again, but not stored",
     validity.LOST: "computed from a result of which there is no record",
     validity.DIFFERS: "computed from a result that is needed again, and differs in every run",
+    validity.UNDECLARED: "depends on code that is not in reuse",
+    validity.UNCHECKABLE: "depends on something that cannot be checked",
     validity.MOVED: "working directory changed",
     validity.CODE_CHANGED: "code or global variable changed",
     validity.FILE_CHANGED: "file changed",
@@ -47,37 +46,39 @@ def describe(plan: Plan, planner: Planner, is_first: bool) -> str:
         lines.append("If the edit does not affect finished results, stop now and pass ignore_code_changes=True to keep them.")
 
     if is_first:
-        lines.append(f"Not checked: {_NEVER_CHECKED}.")
-    lines += _unchecked(plan, planner, reused)
-    if is_first:
         lines.append(f"To start over, delete {root}.")
     return "\n  ".join(lines)
 
 
-def leftovers(planner: Planner) -> str:
-    """Return a warning about outputs that a clean run would not have, as after to_parquet(append=True), or ""."""
-    abandoned = (entry for entry in planner.store.entries.values() if entry.name and not planner.occurrences[entry.name])
-    written = ((path, stamp) for entry in abandoned for use, path, stamp in entry.files if use == WRITTEN)
-    if paths := {_short(path) for path, stamp in written if current_stamp(WRITTEN, path, 0) == stamp}:
-        return f"an earlier run wrote files that this one has not replaced, and that may duplicate its output: {_listed(paths)}"
-    return ""
+def at_stake(planner: Planner) -> tuple[set[Name], float]:
+    """Return what `reuse` still lacks for the stored results, and how long the tasks that depend on it took."""
+    store = planner.store
+    missing: set[Name] = set()
+    repeated: set[str] = set()
+    seconds = {}  # of the latest attempt at each call
+    for entry in sorted(store.entries.values(), key=lambda entry: (entry.finished_at or time.time())):
+        own = [name for name in entry.undeclared if not planner.declared.has(*name) and not name[1].endswith("<lambda>")]
+        if entry.finished_at and (own or not repeated.isdisjoint(entry.inputs)):
+            missing.update(own)
+            repeated.add(entry.id)
+            seconds[entry.name, entry.occurrence] = entry.seconds
+    return missing, sum(seconds.values())
 
 
-def _unchecked(plan: Plan, planner: Planner, reused: dict[Any, Entry]) -> Iterable[str]:
-    users = defaultdict(set)
-    for key, entry in reused.items():
-        paths = (path for use, path, _ in entry.files if use == TREE and path in planner.usage.unchecked)
-        for subject in (*entry.unchecked, *plan.names.calls[key].unchecked, *(f"the directory {_short(path)}" for path in paths)):
-            users[subject].add(key_split(key))
-    for subject, labels in sorted(users.items()):
-        yield f"Not checked for {', '.join(sorted(labels))}: {subject}"
+def advice(planner: Planner, new: Collection[Name], missing: Collection[Name], seconds: float | None) -> str:
+    """Return the notice about some `new` undeclared functions. A resume knows the `seconds` that they cost it."""
+    names = _listed({name.rpartition("<locals>.")[2] or module for module, name in new})
+    if seconds is None:
+        summary = f"if this job fails, a resume will run {names} again, and everything after that"
+    else:
+        summary = f"this resume runs {names} again, and everything after that" + (f", which took {format_time(seconds)}" if seconds else "")
 
-    # An accessor or a patch takes effect without being named by the task's code.
-    earlier = {id(modules): modules for modules in (planner.store.computation_of(entry).modules for entry in reused.values())}
-    edited = {name for modules in earlier.values() for name, digest in modules.items() if plan.modules.get(name, digest) != digest}
-    if edited and not plan.checker.accepted_edits:
-        names = (name.replace("__main__", "the script") for name in edited)
-        yield f"Not checked: whether the edits to {_listed(names)} affect reused tasks, which name none of the edited code"
+    action = "add" if seconds is None else "stop now and add"
+    return (
+        f"gdask: {summary}.\n"
+        f"  If finished calls need not run again unless their code, arguments or files change, {action} this to gdask.resumable:\n"
+        f"  {planner.declared.line_with(missing)}"
+    )
 
 
 def _reasons(plan: Plan) -> Iterable[str]:

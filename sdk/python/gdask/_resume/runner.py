@@ -8,6 +8,7 @@ import sys
 import time
 from collections.abc import Awaitable, Iterator
 from contextlib import suppress
+from types import BuiltinFunctionType, FunctionType
 from typing import Any, NamedTuple
 
 from dask._task_spec import Task
@@ -15,8 +16,9 @@ from dask.utils import key_split
 from distributed import get_worker
 from distributed.sizeof import safe_sizeof
 
-from gdask._resume.entries import append_lines, drop_value, encode_line, fingerprint_of, read_value, write_value
-from gdask._resume.observer import Observer
+from gdask._resume.entries import WORKER_LOG, append_lines, drop_value, encode_line, fingerprint_of, read_value, write_value
+from gdask._resume.known import is_known
+from gdask._resume.observer import Observer, Reach
 
 # A task that finds the client's plan unworkable logs the lesson for later runs, and fails with it in this attribute of its error.
 LESSON = "gdask_resume_lesson"
@@ -31,19 +33,16 @@ IF_COSTLY = "if costly"  # not if computing it again is about as fast as storing
 REPEAT_RATE = 200e6  # bytes of result per second, above which a step counts as cheap
 MAX_SHRINKAGE = 1.5  # a result that is smaller than its inputs by more is stored, so that they can be dropped
 
-_LOG = f"{os.urandom(8).hex()}.log"  # appends from several hosts to one file would overwrite each other on NFS
-
 
 class Assignment(NamedTuple):
     """What the client tells a worker about storing one task."""
 
     directory: str  # of the run; it is also the topic for problems
     entry: str
-    names: tuple[str, ...]  # the strings in the task that may be paths
-    probes_files: bool  # whether its code tests if files exist
+    reach: tuple[Any, ...]  # see observer.Reach
     storing: str  # ALWAYS, NEVER or IF_COSTLY
     classes: frozenset[str]  # see entries.write_value
-    modules: tuple[tuple[str, str], ...]  # the name and digest of each project module that the task uses, as the client has it
+    modules: tuple[tuple[str, str], ...]  # the name and version of each project module that the task uses, as the client has it
     expected: Any  # the fingerprint of its earlier value, if results that were computed from that are being reused
 
 
@@ -59,47 +58,52 @@ class RecordedTask(Task):
         self.assignment = Assignment(*assignment)
 
     def __call__(self, values: Any = ()) -> Any:
-        observer = Observer([*self.assignment.names, *(values.values() if values else ())])
+        assignment = self.assignment
+        inputs = list(values.values()) if values else []
+        reach = Reach(*assignment.reach)
+        observer = Observer(assignment.directory, assignment.entry, reach, inputs)
+        classes = _unknown_classes(inputs, reach.calls_methods)
         start = time.perf_counter()
         with observer:
             value = self.original(values)
         seconds = time.perf_counter() - start
 
         if isinstance(value, Awaitable) and self.is_coro:
-            return self._await(value, observer)
+            return self._await(value, observer, classes)
 
-        is_cheap = self.assignment.storing == IF_COSTLY and not observer.has_effects() and _is_cheap(value, values, seconds)
-        self._store(value, observer, self.assignment.storing != NEVER and not is_cheap)
+        is_cheap = assignment.storing == IF_COSTLY and not observer.has_effects() and _is_cheap(value, inputs, seconds)
+        self._store(value, observer, assignment.storing != NEVER and not is_cheap, seconds, classes)
         return value
 
-    async def _await(self, awaitable: Awaitable[Any], observer: Observer) -> Any:
+    async def _await(self, awaitable: Awaitable[Any], observer: Observer, classes: list[tuple[str, str]]) -> Any:
+        start = time.perf_counter()
         with observer:
             value = await awaitable
-        self._store(value, observer, True)
+        self._store(value, observer, True, time.perf_counter() - start, classes)
         return value
 
-    def _store(self, value: Any, observer: Observer, stores_value: bool) -> None:
+    def _store(self, value: Any, observer: Observer, stores_value: bool, seconds: float, classes: list[tuple[str, str]]) -> None:
         assignment = self.assignment
         directory = assignment.directory
         if module := _other_version(assignment.modules):  # the entry would claim to come from the client's code
             self._report("module", module)
             return
 
-        stored = self._write(value, observer) if stores_value else None
+        stored = self._write(value) if stores_value else None
         if assignment.expected and stored and fingerprint_of(stored) != assignment.expected:
             drop_value(directory, stored)
             raise _lesson(directory, UNREPEATABLE, key_split(self.key), "its result differs from the earlier one")
 
         # Even without a value, the line lets a later run check the results that were computed from this one.
         try:
-            observer.add_names([value])
-            files = observer.files(directory, assignment.probes_files)
-            line = encode_line("result", assignment.entry, time.time(), files, sorted(observer.unchecked), stored)
-            append_lines(os.path.join(directory, _LOG), line)
+            external = sorted(observer.external)  # a URL in the result has not been used
+            observer.add_value(value)
+            line = encode_line("result", assignment.entry, time.time(), observer.files(), external, stored, round(seconds, 3), classes)
+            append_lines(os.path.join(directory, WORKER_LOG), line)
         except Exception as error:
             self._report("write", repr(error))
 
-    def _write(self, value: Any, observer: Observer) -> dict[str, Any] | None:
+    def _write(self, value: Any) -> dict[str, Any] | None:
         path = os.path.join(self.assignment.directory, f"{self.assignment.entry}-{os.urandom(4).hex()}.value")
         try:
             return write_value(value, path, self.assignment.classes)
@@ -107,7 +111,6 @@ class RecordedTask(Task):
             self._report("write", str(error))
         except Exception as error:
             if not (isinstance(value, Iterator) and type(self.key) is tuple):  # a bag's lazy partition, which has done no work yet
-                observer.unchecked.add("changes to a result that cannot be pickled")
                 self._report("pickle", repr(error))
         return None
 
@@ -121,19 +124,29 @@ class RecordedTask(Task):
                 worker.log_event(directory, [kind, worker.address, str(self.key), detail])
 
 
+def _unknown_classes(inputs: list[Any], calls_methods: bool) -> list[tuple[str, str]]:
+    """Return the module and name of the inputs' classes and functions, whose code a known step may run."""
+    found: set[Any] = {value if isinstance(value, (type, FunctionType, BuiltinFunctionType)) else type(value) for value in inputs}
+    if calls_methods:  # as on the items of a bag
+        found.update(*(map(type, value) for value in inputs if type(value) in (list, tuple)))
+    else:  # a record only has fields
+        found = {kind for kind in found if not hasattr(kind, "__dataclass_fields__") and not hasattr(kind, "_fields")}
+    return [name for kind in found if not is_known(*(name := (str(kind.__module__), kind.__qualname__)))]
+
+
 def _other_version(modules: tuple[tuple[str, str], ...]) -> str:
     """Return a module of which this process has imported another version, or ""."""
     trackers: list[Any] = [finder for finder in sys.meta_path if hasattr(finder, "gdask_tracker")] if modules else []  # see importedcode.py
     for tracker in trackers:
-        for name, digest in modules:
-            if name in sys.modules and getattr(tracker.modules.get(name), "digest", "") not in ("", digest):
+        for name, version in modules:
+            if name in sys.modules and getattr(tracker.modules.get(name), "code", "") not in ("", version):
                 return name
     return ""
 
 
-def _is_cheap(value: Any, inputs: Any, seconds: float) -> bool:
+def _is_cheap(value: Any, inputs: list[Any], seconds: float) -> bool:
     size = safe_sizeof(value)
-    return seconds * REPEAT_RATE < size and sum(map(safe_sizeof, inputs.values() if inputs else ())) < MAX_SHRINKAGE * size
+    return seconds * REPEAT_RATE < size and sum(map(safe_sizeof, inputs)) < MAX_SHRINKAGE * size
 
 
 @functools.lru_cache(16)
@@ -144,7 +157,7 @@ def _reported(_directory: str) -> set[str]:
 
 def _lesson(directory: str, kind: str, label: str, cause: str) -> RuntimeError:
     with suppress(OSError):
-        append_lines(os.path.join(directory, _LOG), encode_line(kind, label))
+        append_lines(os.path.join(directory, WORKER_LOG), encode_line(kind, label))
 
     error = RuntimeError(f"gdask.resumable cannot reuse a result of {label} ({cause}); run the block again, which computes it instead")
     setattr(error, LESSON, (kind, label, cause))

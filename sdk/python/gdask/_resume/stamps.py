@@ -2,22 +2,31 @@
 
 from __future__ import annotations
 
-import hashlib
+import glob
 import os
 import zlib
+from collections.abc import Collection, Iterator
 from typing import Any
 
 # How a task used a path. The stored format contains these strings.
-READ = "read"  # opened or listed, whether or not it existed
+READ = "read"  # opened, listed or tested for, whether or not it existed
 WRITTEN = "written"
 APPENDED = "appended"  # other tasks may append to it too, as to a log
+UPDATED = "updated"  # a database, which other tasks may update too; it has the stamps from after and before the task
 NAMED = "named"  # a file that the task has the name of, so compiled code may have used it
-TREE = "tree"  # likewise, a directory
+LISTING = "listing"  # likewise, a directory or a glob pattern; it has a scope of sharedfiles.py instead of a stamp
 CREATED = "created"  # a directory, which only has to exist
+
+# These have no path of a file.
+KEPT = "kept"  # the scope and number of the files whose content the worker may have had in memory
+SENT = "sent"  # the ID of the sent code, of which the task used a file
 RELATIVE = "relative"  # the worker's working directory, to which a path that the task used was relative
 
+File = tuple[str, str, Any]  # the use, the path and the stamp
+
 TAIL = 1024  # bytes at the end of an appended file that must stay in place
-MAX_TREE = 20_000  # files
+MAX_LISTING = 20_000  # files
+MAX_PATHS = 100  # that a task checks one by one; every task could otherwise have a list of all files
 
 
 def stat_of(path: str) -> os.stat_result | None:
@@ -33,11 +42,6 @@ def stamp_of(status: os.stat_result | None) -> list[int] | None:
     return [status.st_size, status.st_mtime_ns, status.st_ctime_ns] if status else None
 
 
-def content_stamp_of(status: os.stat_result | None) -> list[int] | None:
-    """Like `stamp_of`, but an empty file, such as a flag or a lock, equals a missing one."""
-    return stamp_of(status) if status and status.st_size else None
-
-
 def tail_of(path: str, size: int) -> list[int] | None:
     """Return a value that stays the same while a file that had this size only grows."""
     try:
@@ -48,32 +52,37 @@ def tail_of(path: str, size: int) -> list[int] | None:
         return None
 
 
-def tree_of(directory: str) -> str | None:
-    """Return a digest of the stamps of all files in a directory, or None if it has too many."""
-    stamps: list[tuple[str, Any]] = []
-    for parent, directories, names in os.walk(directory):
-        directories[:] = [name for name in directories if name != "__pycache__"]
-        if len(stamps) + len(names) > MAX_TREE:
-            return None
-        stamps += [(path, stamp_of(stat_of(path))) for path in (os.path.join(parent, name) for name in [*names, *directories])]
-    return hashlib.sha256(ascii(sorted(stamps)).encode()).hexdigest()[:32]
-
-
 def current_stamp(use: str, path: str, size: int) -> Any:
     """Return what a record must have for a path that has not changed. `size` is the recorded size of an appended file."""
     if use == APPENDED:
         return tail_of(path, size)
-    if use == CREATED:
-        return os.path.isdir(path)
-    if use == TREE:
-        return tree_of(path)
-    return content_stamp_of(stat_of(path)) if use == NAMED else stamp_of(stat_of(path))
+    return os.path.isdir(path) if use == CREATED else stamp_of(stat_of(path))
 
 
-def parents_of(paths: Any) -> set[str]:
-    """Return all directories above some absolute paths."""
-    parents: set[str] = set()
-    for path in paths:
-        while (path := os.path.dirname(path)) not in parents:
-            parents.add(path)
-    return parents
+def files_in(pattern: str, progress: str) -> set[str] | None:
+    """Return the files of a directory or glob pattern, without bytecode and the job's `progress`, or None if they are too many."""
+    files: set[str] = set()
+    for count, path in enumerate(_walk(pattern, progress)):
+        if count == MAX_LISTING:
+            return None
+        files.add(path)
+    return files - {""}
+
+
+def _walk(pattern: str, progress: str) -> Iterator[str]:
+    """Yield "" for each directory, so that a cycle of links reaches the limit too."""
+    for match in [pattern] if os.path.exists(pattern) else glob.iglob(pattern, recursive=True):
+        if os.path.isfile(match):
+            yield match
+        for parent, directories, names in os.walk(match, followlinks=True):
+            if parent == progress or os.path.basename(parent) == "__pycache__":
+                directories.clear()
+            else:
+                yield from ("", *(os.path.join(parent, name) for name in names))
+
+
+def as_patterns(paths: Collection[str]) -> set[str]:
+    """Return few glob patterns that cover many paths. Strings that start with no directory, such as dates, are left out."""
+    series = {(os.path.dirname(path), os.path.splitext(path)[1]) for path in paths}
+    named = ((parent, extension) for parent, extension in series if (os.path.isdir(os.path.expanduser(parent)) if parent else extension))
+    return {os.path.join(glob.escape(parent), f"*{extension}") for parent, extension in named}

@@ -12,23 +12,29 @@ from typing import Any, NamedTuple
 
 import locket  # type: ignore[import-untyped]
 
+from gdask._resume.appends import MARKER
 from gdask._resume.entries import append_lines, check_private, check_value_file, decode_line, encode_line
 from gdask._resume.runner import UNLOADABLE, UNREPEATABLE
-from gdask._resume.stamps import READ
+from gdask._resume.stamps import KEPT, READ, File
 
 SUBDIRECTORY = "gdask-resume"
 
-_RUN = re.compile(r"v1-[0-9a-f]{12}")
+_RUN = re.compile(r"v[12]-[0-9a-f]{12}")
 _ANY_RUN = re.compile(r"v\d+-[0-9a-f]{12}")
 _OWN_FILE = re.compile(r"[0-9a-f]{16}\.log|(plan|copy)\.log|[0-9a-f]+\.\d+-[0-9a-f]{8}\.value")
 _CLIENT_LOGS = ("plan.log", "copy.log")  # every line is in two files, since the results that depend on it would be lost with it
+
+
+def is_version_1(run: str) -> bool:
+    """Return whether a run's directory has the first format, whose results list only some of their files."""
+    return os.path.basename(run).startswith("v1-")
 
 
 class Computation(NamedTuple):
     """The client's state when it submitted a graph."""
 
     working_directory: str
-    modules: dict[str, str]  # see projectcode.loaded_modules
+    submitted_at: float
 
 
 @dataclass
@@ -42,13 +48,17 @@ class Entry:
     occurrence: int = 0  # the number of earlier computations of the run that had a task of this name
     code: str = ""  # a key of Store.code
     inputs: list[str] = field(default_factory=list)  # the entries from which it was computed
+    undeclared: list[Any] = field(default_factory=list)  # what `reuse` lacked for it, as declared.Name
 
     # From the worker.
     directory: str = ""  # of the run
     finished_at: float = 0.0
     files: list[Any] = field(default_factory=list)  # the use, the path and the stamp of each
-    unchecked: list[str] = field(default_factory=list)
+    external: list[str] = field(default_factory=list)  # what it was seen to use apart from files
     value: dict[str, Any] | None = None  # see entries.write_value
+    seconds: float = 0.0
+    classes: list[Any] = field(default_factory=list)  # the unknown ones of its inputs, as declared.Name
+    writing: list[str] = field(default_factory=list)  # the paths that it had begun to write
 
     is_superseded: bool = False  # a later run has computed it again, with another result
 
@@ -58,13 +68,14 @@ class Store:
 
     def __init__(self, directory: str, warn: Callable[[str, str], None]) -> None:
         self.root = os.path.join(directory, SUBDIRECTORY)
-        self.run_directory = os.path.join(self.root, f"v1-{os.urandom(6).hex()}")
+        self.run_directory = os.path.join(self.root, f"v2-{os.urandom(6).hex()}")
 
         # What earlier runs left. Each entry serves one computation, so that repeated ones behave as usual.
         self.entries: dict[str, Entry] = {}
         self.attempts: dict[tuple[str, int], list[Entry]] = defaultdict(list)  # by name and occurrence, newest first
         self.code: dict[str, list[list[str]]] = {}  # the label and digest of each definition
         self.computations: dict[str, Computation] = {}  # by the ID of an entry without its number
+        self.scopes: dict[str, dict[int, File]] = defaultdict(dict)  # see sharedfiles.py; a damaged line leaves a gap
         self.labels: dict[str, set[str]] = {UNLOADABLE: set(), UNREPEATABLE: set()}  # see runner.LESSON
 
         self._warn = warn
@@ -130,7 +141,12 @@ class Store:
         if kind == "code":
             self.code[key] = fields[0]
         elif kind == "computation":
-            self.computations[key] = Computation(*fields[:2])
+            self.computations[key] = Computation(fields[0], 0 if is_version_1(run) else fields[1])
+        elif kind == "scope":
+            self.scopes[key].update(enumerate(fields[1], fields[0]))
+        elif kind == "writing":
+            self._entry(key).directory = run
+            self._entry(key).writing.append(fields[0])
         elif kind in self.labels:
             self.labels[kind].add(key)
         elif kind == "superseded":
@@ -138,6 +154,7 @@ class Store:
         elif kind == "task":
             entry = self._entry(key)
             entry.name, entry.occurrence, entry.code, entry.inputs = fields[:4]
+            entry.undeclared = [tuple(name) for name in fields[4]] if fields[4:] else []
         elif kind == "result":
             self._add_result(self._entry(key), run, fields)
 
@@ -147,16 +164,18 @@ class Store:
     def _add_result(self, entry: Entry, run: str, fields: tuple[Any, ...]) -> None:
         # A task that ran twice, as after the loss of a worker, may have dependents from either execution.
         entry.directory = run
-        finished_at, files, unchecked, value = fields[:4]
+        finished_at, files, external, value, seconds, classes = fields + (0.0, []) if is_version_1(run) else fields
         earlier_files = files
         if finished_at > entry.finished_at:
             earlier_files = entry.files
-            entry.finished_at, entry.files, entry.unchecked, entry.value = finished_at, files, unchecked, value
-        entry.files += [file for file in earlier_files if file[0] == READ]
+            entry.finished_at, entry.files, entry.value, entry.seconds = finished_at, files, value, seconds
+        entry.files += [file for file in earlier_files if file[0] in (READ, KEPT)]
+        entry.external += external
+        entry.classes += map(tuple, classes)
 
     def computation_of(self, entry: Entry) -> Computation:
         """Return the computation that an entry belongs to."""
-        return self.computations.get(entry.id.partition(".")[0]) or Computation("", {})
+        return self.computations.get(entry.id.partition(".")[0]) or Computation("", 0)
 
     def report_damage(self, path: str, cause: object) -> None:
         """Warn that something stored cannot be used."""
@@ -214,6 +233,8 @@ class Store:
                     os.unlink(os.path.join(run, name))
                 with suppress(OSError):  # a cancelled task has just added a result, which is unusable without the client's logs
                     os.rmdir(run)
+            for name in filter(MARKER.fullmatch, os.listdir(self.root)):
+                os.unlink(os.path.join(self.root, name))
         except FileNotFoundError:  # the program has deleted the directory itself
             pass
         except OSError as error:

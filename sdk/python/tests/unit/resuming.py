@@ -1,5 +1,6 @@
 """Run graphs as a cluster would inside gdask.resumable, in this process and in a chosen order."""
 
+import linecache
 import pickle
 import random
 import sys
@@ -9,6 +10,7 @@ from contextlib import contextmanager
 import cloudpickle
 
 from gdask._adapter.graphs import Graph, cull
+from gdask._resume.declared import Declared
 from gdask._resume.job import Job
 
 
@@ -20,6 +22,7 @@ class Client:
     asynchronous = False
     status = "running"
     futures = {}
+    _gdask = types.SimpleNamespace(code=types.SimpleNamespace(environment=""))
 
     def subscribe_topic(self, topic, handler):
         pass
@@ -65,9 +68,9 @@ class Run:
 
 
 @contextmanager
-def running(directory, limit=None, seed=0, succeeds=False, ignores_code=False):
+def running(directory, limit=None, seed=0, succeeds=False, ignores_code=False, reuse=()):
     """Yield a run. Its progress is kept unless it `succeeds`."""
-    job = Job(str(directory), ignores_code)
+    job = Job(str(directory), Declared(reuse, {}), ignores_code)
     try:
         yield Run(job, limit, seed)
     except Killed:
@@ -80,5 +83,7 @@ def define(monkeypatch, source, name="steps"):
     """Load a project's module, as a new process would."""
     module = types.ModuleType(name)
     monkeypatch.setitem(sys.modules, name, module)
-    exec(source, vars(module))
+    file = f"/nowhere/{name}.py"
+    monkeypatch.setitem(linecache.cache, file, (len(source), None, source.splitlines(True), file))
+    exec(compile(source, file, "exec"), vars(module))
     return module

@@ -1,4 +1,4 @@
-"""Split functions, classes and modules into what identifies them and the code that they run."""
+"""Split functions, classes and modules into what identifies them, and the code and globals that they refer to."""
 
 from __future__ import annotations
 
@@ -14,14 +14,15 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from gdask._code import coderoots
+from gdask._code import coderoots, definitions
 from gdask_compat import importedcode
 from gdask_pickle import lazyimports
 
 PACKAGE = "package "  # begins the label of an installed package
-FILE_PROBES = "the existence and size of files"
 
-_LOOKUPS = ("import_module", "__import__", "globals", "__subclasses__", "eval", "exec")
+_LOOKUPS = ("__import__", "eval", "exec", "globals")  # with these builtins, a function can run code that it does not name
+_LOOKUP_METHODS = ("import_module", "__subclasses__")
+_EXTENSIBLE = (("pandas", "DataFrame"), ("pandas", "Series"), ("pandas", "Index"), ("xarray", "DataArray"), ("xarray", "Dataset"))
 _OWN_DIRECTORY = os.path.dirname(os.path.dirname(__file__)) + os.sep
 
 # Attributes of a class that do not affect results, or that Python adds on demand.
@@ -34,10 +35,11 @@ _BOOKKEEPING = frozenset([
 class Definition:
     """A piece of code that a user may edit or upgrade. Equal ones have the same content."""
 
-    def __init__(self, label: str, identity: Any, module: str, content: Any) -> None:
+    def __init__(self, label: str, identity: Any, module: str, content: Any, subject: Any = None) -> None:
         self.label = label  # how reports name it
-        self.module = module  # its source stands in for content that cannot be pickled
+        self.module = module
         self.content = content  # returns the objects that it consists of, and other definitions that it uses
+        self.subject = subject  # the function or class; for a project's module that counts as a whole, its name
         self._identity = label, identity
 
     def __hash__(self) -> int:
@@ -45,6 +47,10 @@ class Definition:
 
     def __eq__(self, other: object) -> bool:
         return isinstance(other, Definition) and self._identity == other._identity
+
+
+class UnresolvedError(Exception):
+    """A function refers to code that this process cannot find."""
 
 
 def identify(value: Any) -> tuple[Any, Definition]:
@@ -58,7 +64,7 @@ def identify(value: Any) -> tuple[Any, Definition]:
     if isinstance(value, type):
         if not is_project(module):
             return name, _module_definition(module)
-        return name, Definition(label, id(value), module, lambda: (_class_content(value), []))
+        return name, Definition(label, id(value), module, lambda: (_class_content(value), []), value)
 
     home = str(value.__globals__.get("__name__"))  # a decorator's wrapper has the name of another module's function
     namesake = _lookup(module, value.__qualname__)
@@ -68,7 +74,7 @@ def identify(value: Any) -> tuple[Any, Definition]:
 
     is_decorated = namesake is not None and not isinstance(namesake, types.FunctionType) and not value.__closure__  # as by @delayed
     if is_global or (is_decorated and is_project(home)):
-        return name, Definition(label, id(value), module, lambda: ((_body_of(value, home), _captured(value)), _used_by(value, home)))
+        return name, Definition(label, id(value), module, lambda: ((_body_of(value, home), _captured(value)), _used_by(value, home)), value)
 
     # A program makes many functions from one local definition, so what they capture is an argument.
     if not is_project(home):
@@ -76,20 +82,13 @@ def identify(value: Any) -> tuple[Any, Definition]:
 
     body = value.__code__ if value.__name__ == "<lambda>" else None  # nothing else tells lambdas apart
     identity = id(value.__code__), id(value.__globals__)
-    return (name, _captured(value), body), Definition(label, identity, module, lambda: (value.__code__, _used_by(value, home)))
+    return (name, _captured(value), body), Definition(label, identity, module, lambda: (value.__code__, _used_by(value, home)), value)
 
 
 def _body_of(function: types.FunctionType, home: str) -> Any:
     """Return a function's code. Installed code counts by its place, so that its strings are not taken for paths."""
     code = function.__code__
     return code if is_project(home) else f"{home}:{code.co_name}:{code.co_firstlineno}".encode()
-
-
-def meaning_of(code: types.CodeType) -> tuple[Any, ...]:
-    """Return the parts of a code object other than its place in a file."""
-    signature = code.co_argcount, code.co_posonlyargcount, code.co_kwonlyargcount, code.co_flags
-    names = " ".join([*code.co_names, "|", *code.co_varnames, "|", *code.co_freevars]).encode()
-    return signature, names, code.co_code, code.co_consts, getattr(code, "co_exceptiontable", b"")
 
 
 def is_project(module: str) -> bool:
@@ -100,8 +99,8 @@ def is_project(module: str) -> bool:
     return module == "__main__" or (not _is_installed(file) if file else module.partition(".")[0] not in sys.stdlib_module_names)
 
 
-def sources_of(module: str) -> list[bytes]:
-    """Return the content of a module's or package's files, and of the project's files that they import."""
+def files_of(module: str) -> list[Path]:
+    """Return a module's or package's files, and the project's files that they import."""
     starts = {Path(file)} if (file := _file_of(module)) else set()
     for directory in getattr(_find_spec(module), "submodule_search_locations", None) or ():
         starts.update(Path(directory).glob("*.py"))
@@ -110,28 +109,27 @@ def sources_of(module: str) -> list[bytes]:
     top = module.partition(".")[0]
     mapped = {top: Path(_file_of(top)).parent} if _file_of(top).endswith("__init__.py") else {}  # an editable package
     files = starts | coderoots.imported_files(starts, roots, mapped)
-    return sorted(file.read_bytes() for file in files if file.is_file())
+    return sorted(filter(Path.is_file, files))
 
 
-def loaded_modules() -> dict[str, str]:
-    """Return the digests of the program's script and of the project's modules that it has imported."""
-    modules = {name: found.digest for name, found in importedcode.tracker().modules.copy().items() if found.digest and is_project(name)}
-    return {**modules, "__main__": _digest_of_script()}
-
-
-def digest_of_module(module: str) -> str:
-    """Return the digest that workers have for a project's module if they import the same version, or "" if it is unknown."""
+def version_of_module(module: str) -> str:
+    """Return the version that workers have of a project's module if they import the same code, or "" if it is unknown."""
+    if not is_project(module):
+        return ""
     if module in sys.modules:
         found = importedcode.tracker().modules.get(module)
-        return found.digest if found and found.digest != importedcode.EDITED and is_project(module) else ""
-    return importedcode.digest_of(spec) if (spec := _find_spec(module)) and is_project(module) else ""
+        return found.code if found and found.code != importedcode.EDITED else ""
+    source = importedcode.source_of(_find_spec(module))
+    return "" if source is None else definitions.version_of(source)
 
 
-@functools.cache
-def _digest_of_script() -> str:
-    with suppress(OSError):
-        return importedcode.digest_of_source(Path(_file_of("__main__")).read_bytes())
-    return ""
+def extensions(name: str) -> Iterator[Any]:
+    """Yield the accessors and methods with a name that the project has added to the classes of pandas and xarray."""
+    for package, cls in _EXTENSIBLE:
+        member = getattr(getattr(sys.modules.get(package), cls, None), "__dict__", {}).get(name)
+        member = getattr(member, "_accessor", None) or getattr(member, "fget", member)
+        if isinstance(member, (type, types.FunctionType)) and is_project(str(member.__module__)):
+            yield member
 
 
 def _label(module: str, name: str) -> str:
@@ -141,9 +139,16 @@ def _label(module: str, name: str) -> str:
 
 def _module_definition(module: str) -> Definition:
     if is_project(module):
-        return Definition(f"module {module}", None, module, lambda: (sources_of(module), []))
+        return Definition(f"module {module}", None, module, lambda: (_versions_of(module), []), module)
     package = module.partition(".")[0]
     return Definition(PACKAGE + package, None, module, lambda: (_version_of(package).encode(), []))
+
+
+def _versions_of(module: str) -> list[str]:
+    if not _find_spec(module):
+        raise UnresolvedError(f"it imports {module}, which this program cannot find")
+    sources = ((file, file.read_bytes()) for file in files_of(module))
+    return sorted(definitions.version_of(data) if file.suffix == ".py" else importedcode.digest_of_source(data) for file, data in sources)
 
 
 @functools.cache
@@ -202,60 +207,42 @@ def _used_by(function: types.FunctionType, module: str) -> list[Definition]:
         return [_module_definition(module)]
 
     lazyimports.resolve_globals(function)  # a placeholder would hide the code behind it
-    return [definition for code in _nested(function.__code__) for definition in _references(code, module, function.__globals__)]
-
-
-def _nested(code: types.CodeType) -> Iterator[types.CodeType]:
-    yield code
-    for constant in code.co_consts:
-        if isinstance(constant, types.CodeType):
-            yield from _nested(constant)
-
-
-def _hidden_input(label: str, *names: str) -> dict[str, Definition]:
-    return dict.fromkeys(names, Definition(label, None, "os", lambda: (None, [])))
-
-
-# Marks for code that has inputs which no audit event reveals, by the name of the function that reads them.
-HIDDEN_INPUTS = {
-    **_hidden_input("environment variables", "environ", "getenv"),
-    **_hidden_input(FILE_PROBES, "exists", "isfile", "is_file", "getsize", "getmtime", "stat"),
-    **_hidden_input("code that is looked up while it runs", *_LOOKUPS),
-    **_hidden_input("computations inside the task", "compute", "get_client", "worker_client"),
-}
+    return [found for code in definitions.code_in(function.__code__) for found in _references(code, module, function.__globals__)]
 
 
 def _references(code: types.CodeType, module: str, namespace: dict[str, Any]) -> Iterator[Definition]:
-    yield from (HIDDEN_INPUTS[name] for name in code.co_names if name in HIDDEN_INPUTS)
     queried = (name for text in code.co_consts if isinstance(text, str) for name in re.findall(r"@(\w+)", text))  # DataFrame.query
-    yield from (_global_definition(module, name, lazyimports.resolve(namespace, name), iter(())) for name in queried if name in namespace)
-    if "import_module" in code.co_names:  # the name may be a package's, followed by a variable
-        names = (name.rstrip(".") for name in code.co_consts if isinstance(name, str))
-        yield from (_module_definition(name) for name in names if name and _find_spec(name))
-    if "globals" in code.co_names or "__subclasses__" in code.co_names:
-        yield _module_definition(module)
+    for name in filter(namespace.__contains__, queried):
+        yield from _global_definition(module, name, lazyimports.resolve(namespace, name), iter(()))
+    yield from (identify(member)[1] for name in code.co_names for member in extensions(name))
 
     steps = [step for step in dis.get_instructions(code) if step.opname != "EXTENDED_ARG"]
     imported = ""
     for index, step in enumerate(steps):
+        is_global = step.opname in ("LOAD_GLOBAL", "LOAD_NAME")
+        if step.opcode in dis.hasname and (step.argval in _LOOKUP_METHODS or (is_global and step.argval in _LOOKUPS)):
+            raise UnresolvedError(f"it finds code with {step.argval}")
+
         if step.opname == "IMPORT_NAME":
             level = steps[index - 2].argval
             imported = importlib.util.resolve_name("." * level + step.argval, namespace.get("__package__"))
             yield _module_definition(imported)
         elif step.opname == "IMPORT_FROM" and _file_of(f"{imported}.{step.argval}"):
             yield _module_definition(f"{imported}.{step.argval}")
-        elif step.opname in ("LOAD_GLOBAL", "LOAD_NAME") and step.argval in namespace:
-            yield _global_definition(module, step.argval, namespace[step.argval], map(steps.__getitem__, range(index + 1, len(steps))))
+        elif is_global and step.argval in namespace:
+            following = map(steps.__getitem__, range(index + 1, len(steps)))
+            yield from _global_definition(module, step.argval, namespace[step.argval], following)
 
 
-def _global_definition(module: str, name: str, value: Any, following: Iterator[dis.Instruction]) -> Definition:
-    """Return the definition of a global. With `helpers.clean`, a function uses only that part of the module."""
+def _global_definition(module: str, name: str, value: Any, following: Iterator[dis.Instruction]) -> Iterator[Definition]:
+    """Yield the definition of a global. With `helpers.clean`, a function uses only that part of the module."""
     for step in following:
         is_member = isinstance(value, types.ModuleType) and step.opname in ("LOAD_ATTR", "LOAD_METHOD") and step.argval in vars(value)
         if not is_member or not is_project(value.__name__):
             break
         module, name, value = value.__name__, step.argval, lazyimports.resolve(vars(value), step.argval)
 
-    if value is os.environ:  # it differs in every Slurm job
-        return HIDDEN_INPUTS["environ"]
-    return Definition(_label(module, name), ("global", id(value)), module, lambda: (value, []))
+    if type(value).__name__ == "lazy_import":
+        raise UnresolvedError(f"its lazy import of {name} fails in this program")
+    if value is not os.environ:  # it differs in every Slurm job, and workers have their own
+        yield Definition(_label(module, name), ("global", id(value)), module, lambda: (value, []))

@@ -1,0 +1,92 @@
+"""Log once what a worker process has seen of the files that many tasks depend on. This module also runs on workers; see shipping.py.
+
+A scope is a list of files that only grows. A result refers to it instead of repeating it.
+"""
+
+from __future__ import annotations
+
+import functools
+import os
+import threading
+from collections.abc import Container, Iterable
+
+from gdask._resume.entries import WORKER_LOG, append_lines, encode_line
+from gdask._resume.stamps import KEPT, LISTING, READ, SENT, File, files_in, stamp_of, stat_of
+
+# What code with a cache or other state has read in this process, in any run.
+_kept: dict[str, File] = {}  # the latest read of each path
+_history: list[File] = []
+
+
+def keep(file: File) -> None:
+    """Note that later tasks may use what a task has read."""
+    if _kept.get(file[1]) != file:
+        _kept[file[1]] = file
+        _history.append(file)
+
+
+def forget(outputs: Iterable[str]) -> None:
+    """Keep a task's own outputs, which it has only tested for, out of later runs."""
+    for path in outputs:
+        _kept.pop(path, None)
+
+
+def with_sent_code(files: list[File]) -> list[File]:
+    """Add the ID of the sent code if a file is part of it. Its copies never change: an edit makes new ones."""
+    directories = tuple(path + os.sep for path in os.environ.get("GDASK_PYTHON_WORKER_CODE", "").split(os.pathsep) if path)
+    if directories and any(f"{path}{os.sep}".startswith(directories) for _, path, _ in files):
+        return [*files, (SENT, "", os.environ.get("GDASK_PYTHON_WORKER_ENVIRONMENT"))]
+    return files
+
+
+class _Scope:
+    """A list of files in the log."""
+
+    def __init__(self, log: str) -> None:
+        self.id = os.urandom(6).hex()
+        self.length = 0
+        self._log = log
+
+    def extend(self, files: list[File]) -> None:
+        if files:
+            append_lines(self._log, encode_line("scope", self.id, self.length, files))
+            self.length += len(files)
+
+
+class SharedFiles:
+    """The scopes of one run in this process."""
+
+    def __init__(self, directory: str) -> None:
+        self._progress = os.path.dirname(directory)
+        self._log = os.path.join(directory, WORKER_LOG)
+        self._lock = threading.Lock()  # a result is logged only after the part of a scope that it refers to
+        self._kept = _Scope(self._log)
+        self._logged: int | None = None  # how much of the history `_kept` covers
+        self._listings: dict[str, tuple[_Scope, str, set[str]]] = {}  # the scope, its first computation and its paths, by pattern
+
+    def kept(self) -> File:
+        """Return the record of everything that this process may have in memory now."""
+        with self._lock:
+            end = len(_history)
+            self._kept.extend(with_sent_code(list(_kept.values()) if self._logged is None else _history[self._logged : end]))
+            self._logged = end
+            return KEPT, self._kept.id, self._kept.length
+
+    def listing(self, pattern: str, computation: str, sources: Container[str]) -> File:
+        """Return the record of a directory or pattern. Its files that are compared as `sources` get no stamp."""
+        paths = files_in(pattern, self._progress)
+        if paths is None:
+            return LISTING, pattern, None
+
+        with self._lock:
+            scope, first, logged = self._listings.get(pattern) or (None, "", set())
+            if scope and (first == computation or paths == logged):
+                scope.extend([(READ, path, False) for path in paths - logged])  # it matches nothing, since earlier tasks did not see it
+            else:
+                scope, first, logged = _Scope(self._log), computation, set()
+                scope.extend([(READ, path, True if path in sources else stamp_of(stat_of(path))) for path in paths])
+            self._listings[pattern] = scope, first, logged | paths
+            return LISTING, pattern, scope.id
+
+
+shared_files = functools.lru_cache(16)(SharedFiles)  # by the directory of the run

@@ -1,0 +1,192 @@
+"""Describe all the code that a task can reach: its version, and how it may use files."""
+
+from __future__ import annotations
+
+import ast
+import dis
+import functools
+import os
+import re
+import sys
+import types
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
+
+from gdask._code import definitions, references
+from gdask._code.nameuses import Uses, uses_in
+from gdask._code.references import Definition
+from gdask._resume.digests import CACHE, CODE, FILE_NAME, OPAQUE, PATH, WORD, Digester, Mention, digest_of
+from gdask._resume.known import UNOBSERVABLE_WORDS, is_observable
+from gdask_compat import importstatements
+
+_HOLE = "*"  # the part of a path that is known only when the task runs
+_PLACEHOLDER = re.compile(r"\{[^{}]*\}|%(?:\(\w+\))?[-+0-9.]*[A-Za-z]")
+_JOINS = ("join", "joinpath", "Path", "PurePath")
+
+
+class Code(NamedTuple):
+    """All definitions that a task can reach."""
+
+    id: str
+    definitions: list[list[str]]  # the label and digest of each
+    uncomparable: tuple[str, ...]  # why a later run cannot tell whether they have changed
+    modules: tuple[tuple[str, str], ...]  # the name and version of each of the project's modules that they are from
+
+    # See observer.Reach.
+    paths: frozenset[str]
+    patterns: tuple[str, ...]
+    sources: frozenset[str]
+    is_observable: bool
+    keeps_state: bool
+
+
+@dataclass
+class _Facts:
+    """What one definition says, without those that it refers to."""
+
+    digest: str = ""
+    referenced: list[Definition] = field(default_factory=list)
+    uncomparable: str = ""
+    paths: set[str] = field(default_factory=set)  # with holes or without
+    sources: set[str] = field(default_factory=set)
+    uses: Uses = field(default_factory=Uses)
+    is_observable: bool = True
+    keeps_state: bool = False
+
+
+class CodeIndex:
+    """The code of the tasks in one graph."""
+
+    def __init__(self, digester: Digester) -> None:
+        self._digester = digester
+        self._facts = functools.cache(self._describe)
+        self.code_of = functools.cache(self._code_of)
+
+    def _code_of(self, direct: frozenset[Definition]) -> Code:
+        """Return the code of a task that has some definitions among its functions and arguments."""
+        found: dict[Definition, _Facts] = {}
+        pending = _in_order(direct)
+        while pending:
+            if (definition := pending.pop()) not in found:
+                found[definition] = self._facts(definition)
+                pending += found[definition].referenced
+
+        facts = found.values()
+        listed = sorted(map(list, {(definition.label, found[definition].digest) for definition in found}))
+        homes = sorted({definition.module for definition in found})
+        paths = {path for each in facts for path in each.paths}
+        script = getattr(sys.modules.get("__main__"), "__file__", None) or ""  # a warning reads it for its line
+        sources = {path for each in facts for path in each.sources} | {script}
+        return Code(
+            id=digest_of(ascii(listed).encode()).hex()[:16],
+            definitions=listed,
+            uncomparable=tuple(sorted({each.uncomparable for each in facts} - {""})),
+            modules=tuple((module, version) for module in homes if (version := references.version_of_module(module))),
+            paths=frozenset(path for path in paths if _HOLE not in path),
+            patterns=tuple(path for path in paths if _HOLE in path),
+            sources=frozenset(resolve(path) for path in sources if path for resolve in (os.path.abspath, os.path.realpath)),
+            is_observable=all(each.is_observable for each in facts),
+            keeps_state=any(each.keeps_state for each in facts) or _changes_lasting_objects([each.uses for each in facts]),
+        )
+
+    def _describe(self, definition: Definition) -> _Facts:
+        facts = _Facts()
+        self._digester.mentions = set()
+        try:
+            content, used = definition.content()
+            facts.digest = digest_of(self._digester.digest(content)).hex()[:16]
+        except Exception as error:
+            used = []
+            facts.uncomparable = f"{definition.label} ({error if isinstance(error, references.UnresolvedError) else repr(error)})"
+
+        mentions = self._digester.mentions
+        if opaque := [kind.__name__ for what, kind in mentions if what == OPAQUE and kind.__module__ != "_thread"]:  # a lock has no content
+            facts.uncomparable = f"{definition.label} (it holds a {opaque[0]}, which cannot be pickled)"
+
+        facts.referenced = _in_order({*used, *(subject for kind, subject in mentions if kind == CODE)})
+        facts.paths = {subject for kind, subject in mentions if kind in (PATH, WORD)}
+        facts.keeps_state = Mention(CACHE, None) in mentions
+        facts.is_observable = all(is_observable(other.module) for other in facts.referenced if other.label.startswith(references.PACKAGE))
+
+        subject = definition.subject
+        if isinstance(subject, types.FunctionType) and references.is_project(str(subject.__globals__.get("__name__"))):
+            _read_function(facts, subject)
+        elif isinstance(subject, type):
+            facts.keeps_state |= any(isinstance(member, functools.cached_property) for member in vars(subject).values())
+        elif isinstance(subject, str):  # a module, which may do anything when a task imports it
+            facts.is_observable = False
+            for file in references.files_of(subject):
+                facts.sources.add(str(file))
+                facts.paths.update(_paths_in(importstatements.parse(file.read_bytes()), {"__file__": str(file)}))
+        return facts
+
+
+def _in_order(found: Iterable[Definition]) -> list[Definition]:
+    """Return definitions in a fixed order, since the digest of a cycle depends on where the walk enters it."""
+    return sorted(found, key=lambda definition: definition.label)
+
+
+def _read_function(facts: _Facts, function: types.FunctionType) -> None:
+    nodes = definitions.nodes_of(function)
+    parts = list(definitions.code_in(function.__code__))
+    facts.sources.add(function.__code__.co_filename)
+    facts.paths.update(path for node in nodes for path in _paths_in(node, function.__globals__))
+    facts.is_observable &= all(UNOBSERVABLE_WORDS.isdisjoint(code.co_names) for code in parts)
+
+    # np.append changes no module, and a new object's attributes last only as long as the object.
+    facts.uses = uses_in(*nodes)
+    facts.uses.mutates -= {name for name, value in function.__globals__.items() if type(value) is types.ModuleType}
+    if function.__name__ in ("__init__", "__post_init__"):
+        facts.uses.name_self(":")
+
+    steps = (step for code in parts for step in dis.get_instructions(code))
+    assigns_nonlocal = any(step.opname == "STORE_DEREF" and step.argval in function.__code__.co_freevars for step in steps)
+    defaults = *(function.__defaults__ or ()), *(function.__kwdefaults__ or {}).values()
+    facts.keeps_state |= not nodes or assigns_nonlocal or any(type(value) in (dict, list, set) for value in defaults)
+
+
+def _changes_lasting_objects(all_uses: list[Uses]) -> bool:
+    """Return whether some functions assign or change anything but their local variables, whose words have a colon or a leading dot."""
+    merged = Uses(mutates={word for uses in all_uses for word in uses.mutates})
+    changed = merged.changed_through(link for uses in all_uses for link in uses.aliases | uses.parts)
+    return any(":" not in word and not word.startswith(".") for word in changed.union(*(uses.assigns for uses in all_uses)))
+
+
+def _paths_in(tree: ast.AST, scope: dict[str, Any]) -> Iterator[str]:
+    """Yield the paths that some code may build, alone or in a query or a command."""
+    home = os.path.dirname(str(scope.get("__file__") or ""))
+    pending = [tree]
+    while pending:
+        node = pending.pop()
+        text = re.sub(r"\*+", _HOLE, _text_of(node, scope, pending)) if isinstance(node, ast.expr) else _HOLE
+        if not isinstance(node, ast.expr):
+            pending += ast.iter_child_nodes(node)
+
+        # An unknown base is either a directory that is named elsewhere, or the module's own.
+        for word in {text, *re.split(r"[\s'\"=<>|;,()]+", text)}:
+            rest = re.sub(r"^(\*/)+", "", word)
+            if len(word) < 1024 and re.search(r"\w\w", rest) and (FILE_NAME.fullmatch(word) or (word == text and _HOLE in word)):
+                yield from {rest, os.path.join(home, rest) if rest != word else rest}
+
+
+def _text_of(node: ast.AST, scope: dict[str, Any], others: list[ast.AST]) -> str:
+    """Return the value of an expression as far as it is known, and add the expressions behind its holes to `others`."""
+    called = getattr(node.func, "attr", getattr(node.func, "id", "")) if isinstance(node, ast.Call) else ""
+    if isinstance(node, ast.Constant) and isinstance(node.value, str):
+        return _PLACEHOLDER.sub(_HOLE, node.value)
+    if isinstance(node, ast.Name) and issubclass(type(value := scope.get(node.id)), (str, os.PathLike)):
+        return str(value)
+    if isinstance(node, ast.FormattedValue):
+        return _text_of(node.value, scope, others)
+    if isinstance(node, ast.JoinedStr):
+        return "".join(_text_of(part, scope, others) for part in node.values)
+    if isinstance(node, ast.BinOp) and isinstance(node.op, (ast.Add, ast.Div)):
+        separator = "/" if isinstance(node.op, ast.Div) else ""
+        return separator.join([_text_of(node.left, scope, others), _text_of(node.right, scope, others)])
+    if isinstance(node, ast.Call) and called in _JOINS and node.args:
+        others.append(node.func)
+        return "/".join(_text_of(argument, scope, others) for argument in node.args)
+
+    others += ast.iter_child_nodes(node)
+    return _HOLE
