@@ -145,7 +145,7 @@ def _module_definition(module: str) -> Definition:
 
 
 def _versions_of(module: str) -> list[str]:
-    if not _find_spec(module):
+    if module not in sys.modules and not _find_spec(module):
         raise UnresolvedError(f"it imports {module}, which this program cannot find")
     sources = ((file, file.read_bytes()) for file in files_of(module))
     return sorted(definitions.version_of(data) if file.suffix == ".py" else importedcode.digest_of_source(data) for file, data in sources)

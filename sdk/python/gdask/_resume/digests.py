@@ -27,7 +27,7 @@ from dask.utils import methodcaller
 
 from gdask._code import definitions, references
 from gdask._resume.entries import name_of_class
-from gdask._resume.known import CLOCK, is_known
+from gdask._resume.known import CLOCK, is_known, is_known_class, is_record
 from gdask._resume.observer import URL
 from gdask._resume.stamps import MAX_PATHS, as_patterns
 
@@ -225,18 +225,14 @@ class Digester:
             self.mentions.add(Mention(OPAQUE, kind))
             return [b"opaque", self.digest(kind)]
 
-        if isinstance(reduced, str):  # a global, such as a compiled function or one with a cache
-            module = sys.modules.get(getattr(value, "__module__", None) or "")
-            self.mentions.add(Mention(USE, use_of(value)))
-            if hasattr(value, "cache_info"):
-                self.mentions.add(Mention(CACHE, None))
-            return [b"global", reduced.encode(), self.digest(module), self.digest(getattr(value, "__wrapped__", None))]
+        if isinstance(reduced, str):
+            return self._global_parts(value, reduced)
 
         constructor, arguments, state, items, pairs = (*reduced, None, None, None)[:5]
         if state is getattr(value, "__dict__", NotImplemented):
             state = dict(sorted(vars(value).items()))  # the order of attributes has no meaning
         elif kind is functools.partial:
-            state = (*state[:3], state[3] or None)  # looking at its attributes creates an empty dictionary
+            state = value.func, value.args, value.keywords, vars(value) or None  # looking at its attributes creates an empty dictionary
         parts = [b"object", *map(self.digest, (kind, constructor, arguments, state, items and list(items), pairs and list(pairs)))]
         if kind.__module__.startswith("pandas"):  # names of columns, and data
             self.mentions = {mention for mention in self.mentions if mention.kind not in (WORD, EXTERNAL)}
@@ -252,6 +248,14 @@ class Digester:
             self.mentions = inner | {Mention(USE, use._replace(is_data=not callable(value)))}
         return parts
 
+    def _global_parts(self, value: Any, name: str) -> list[bytes]:
+        """Return the parts of an object that is pickled by name, such as a compiled function or one with a cache."""
+        module = self.digest(sys.modules.get(getattr(value, "__module__", None) or ""))
+        if hasattr(value, "cache_info"):  # its code is the wrapped function, and not the whole module
+            self.mentions = {Mention(CACHE, None)}
+        self.mentions.add(Mention(USE, use_of(value)))
+        return [b"global", name.encode(), module, self.digest(getattr(value, "__wrapped__", None))]
+
 
 def use_of(value: Any) -> Use:
     """Return the Use of a function, class, module or other global."""
@@ -264,5 +268,6 @@ def use_of(value: Any) -> Use:
         code = value.__code__
         return Use(module, name, code if code.co_name == "<lambda>" else None, is_known(str(value.__globals__.get("__name__")), name))
 
-    is_record = isinstance(value, type) and (hasattr(value, "__dataclass_fields__") or issubclass(value, tuple))  # Dask rebuilds these
-    return Use(module, name, None, is_known(module, name), is_record)
+    if isinstance(value, type):  # Dask rebuilds a record among the arguments by calling its class
+        return Use(module, name, None, is_known_class(value), is_record(value))
+    return Use(module, name, None, is_known(module, name))

@@ -6,7 +6,11 @@ A name that is missing from these lists only causes a recomputation.
 from __future__ import annotations
 
 import functools
+import os
 import sys
+from types import FunctionType
+
+STANDARD_LIBRARY = os.path.dirname(functools.__file__) + os.sep
 
 
 def _words(text: str) -> frozenset[str]:
@@ -49,6 +53,22 @@ def is_known(module: str, name: str = "") -> bool:
     while dotted and dotted not in _KNOWN and dotted not in _EXCEPTIONS:
         dotted = dotted.rpartition(".")[0]
     return dotted in _KNOWN and name.rpartition(".")[2] not in CLOCK
+
+
+def is_record(value: object) -> bool:
+    """Return whether a value is a dataclass or a class of named tuples."""
+    return isinstance(value, type) and (hasattr(value, "__dataclass_fields__") or issubclass(value, tuple))
+
+
+def is_known_class(cls: type) -> bool:
+    """Return whether a class is known, or is a record whose only methods are generated ones."""
+    if not is_record(cls):
+        return is_known(str(cls.__module__), cls.__qualname__)
+
+    members = (member for base in cls.__mro__ for name, member in vars(base).items() if not name.startswith("__annotate"))
+    functions = (getattr(member, "fget", None) or getattr(member, "func", member) for member in members)
+    files = (function.__code__.co_filename for function in functions if isinstance(function, FunctionType))
+    return is_known(str(cls.__module__), cls.__qualname__) or all(file.startswith(("<string>", STANDARD_LIBRARY)) for file in files)
 
 
 def only_computes(module: str) -> bool:

@@ -12,11 +12,13 @@ from dask.utils import M
 
 from gdask._code import references
 from gdask._resume.digests import CACHE, CODE, EXTERNAL, METHOD, OPAQUE, PATH, USE, WORD, Digester, Mention, UnstableError, digest_of
-from gdask._resume.known import CLOCK, is_observable, only_computes
+from gdask._resume.known import CLOCK, is_observable, is_record, only_computes
 from gdask._resume.observer import Reach
 from gdask._resume.shuffles import is_barrier
 from gdask._resume.taskcode import Code, CodeIndex
 from gdask_pickle.runspecs import BARRIER_PREFIX
+
+_CONTAINERS = [("builtins", name) for name in ("dict", "list", "set", "tuple")]
 
 
 @dataclass
@@ -141,9 +143,8 @@ class Names:
             keys = (self._digester.digest_key(key) if type(key) is str else key for key in arguments[::2])
             arguments = (*keys, *arguments[1::2])
 
-        # A container is part of the call that gets it.
         outer = self._step
-        if not isinstance(node, NestedContainer):
+        if not _is_container(node, function):
             outer.mentions = self._digester.mentions
             self._enter(_Step())
 
@@ -221,3 +222,10 @@ class Names:
         keeps_state = not is_known and (CACHE in kinds or code.keeps_state or not is_seen)
         reach = Reach(tuple(library_paths), tuple(paths), code.patterns, code.sources, is_seen, keeps_state, opens_urls, METHOD in kinds)
         return Call("", code, [], frozenset(declarable), is_known, tuple(reach))
+
+
+def _is_container(task: Task, function: tuple[Any, Any]) -> bool:
+    """Return whether a task only builds an argument, which is then part of the step that gets it."""
+    if function[0] in ("dask.utils", "dask.delayed"):
+        return any(map(is_record, task.args))
+    return isinstance(task, NestedContainer) or function in _CONTAINERS

@@ -23,6 +23,7 @@ from typing import Any, NamedTuple
 from distributed.utils import thread_state  # type: ignore[attr-defined]
 
 from gdask._resume.entries import WORKER_LOG, append_lines, encode_line
+from gdask._resume.known import STANDARD_LIBRARY
 from gdask._resume.sharedfiles import forget, keep, shared_files, with_sent_code
 from gdask._resume.stamps import (
     APPENDED,
@@ -50,7 +51,7 @@ _UNAUDITED = {(os, "stat"): "test", (os, "lstat"): "test", (os, "access"): "test
 _EVENTS = frozenset(
     ["open", "os.rename", "os.link", "os.symlink", "os.mkdir", "os.remove", "pickle.find_class", "test", "expand", *_LISTS]
 ).union(_THREAD_EVENTS, _EXTERNAL)
-_SYSTEM = ("/proc/", "/sys/", "/dev/fd/", os.path.dirname(functools.__file__) + os.sep)
+_SYSTEM = ("/proc/", "/sys/", "/dev/fd/", STANDARD_LIBRARY)
 _WORKER = re.compile(r"distributed|zict|gdask(_tasks|_worker|_program|_compat|-.*)?")  # the packages of the worker itself
 _MODULE_SEARCHES = ("_frozen_importlib_external", "importlib._bootstrap_external", "importlib.metadata")
 

@@ -17,7 +17,7 @@ from distributed import get_worker
 from distributed.sizeof import safe_sizeof
 
 from gdask._resume.entries import WORKER_LOG, append_lines, drop_value, encode_line, fingerprint_of, read_value, write_value
-from gdask._resume.known import is_known
+from gdask._resume.known import is_known, is_known_class
 from gdask._resume.observer import Observer, Reach
 
 # A task that finds the client's plan unworkable logs the lesson for later runs, and fails with it in this attribute of its error.
@@ -126,12 +126,14 @@ class RecordedTask(Task):
 
 def _unknown_classes(inputs: list[Any], calls_methods: bool) -> list[tuple[str, str]]:
     """Return the module and name of the inputs' classes and functions, whose code a known step may run."""
-    found: set[Any] = {value if isinstance(value, (type, FunctionType, BuiltinFunctionType)) else type(value) for value in inputs}
+    functions = {value for value in inputs if isinstance(value, (FunctionType, BuiltinFunctionType))}
+    classes = {value if isinstance(value, type) else type(value) for value in inputs}
     if calls_methods:  # as on the items of a bag
-        found.update(*(map(type, value) for value in inputs if type(value) in (list, tuple)))
-    else:  # a record only has fields
-        found = {kind for kind in found if not hasattr(kind, "__dataclass_fields__") and not hasattr(kind, "_fields")}
-    return [name for kind in found if not is_known(*(name := (str(kind.__module__), kind.__qualname__)))]
+        classes.update(*(map(type, value) for value in inputs if type(value) in (list, tuple)))
+
+    unknown: list[Any] = [cls for cls in classes if not is_known_class(cls)]
+    unknown += [function for function in functions if not is_known(str(function.__module__), function.__qualname__)]
+    return [(str(value.__module__), value.__qualname__) for value in unknown]
 
 
 def _other_version(modules: tuple[tuple[str, str], ...]) -> str:

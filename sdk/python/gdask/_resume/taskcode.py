@@ -131,6 +131,8 @@ def _read_function(facts: _Facts, function: types.FunctionType) -> None:
     nodes = definitions.nodes_of(function)
     parts = list(definitions.code_in(function.__code__))
     facts.sources.add(function.__code__.co_filename)
+    templates = (part for node in nodes for part in ast.walk(node) if isinstance(part, ast.JoinedStr))
+    facts.paths -= {part.value for template in templates for part in template.values if isinstance(part, ast.Constant)}
     facts.paths.update(path for node in nodes for path in _paths_in(node, function.__globals__))
     facts.is_observable &= all(UNOBSERVABLE_WORDS.isdisjoint(code.co_names) for code in parts)
 

@@ -25,7 +25,7 @@ def job(tasks: int) -> None:
 
 def cpu_per_task(tasks: int, directory: str | None) -> float:
     usage = Usage(os.getpid())
-    with suppress(Failure), gdask.resumable(directory) if directory else nullcontext():
+    with suppress(Failure), gdask.resumable(directory, reuse=[job]) if directory else nullcontext():
         job(tasks)
         raise Failure
     usage.sample()
@@ -46,7 +46,7 @@ def planning_per_task(tasks: int, directory: str) -> float:
 
     Job.rewrite = timed
     start = time.process_time()
-    with gdask.resumable(directory):
+    with gdask.resumable(directory, reuse=[job]):
         seconds += time.process_time() - start
         job(tasks)
     Job.rewrite = rewrite

@@ -58,7 +58,7 @@ def test_resumed_job(writer: str, client: gdask.Client, tmp_path: pathlib.Path) 
         return block * 2
 
     def job() -> float:
-        with gdask.resumable(tmp_path / "progress"), xr.open_mfdataset(str(tmp_path / "in*.nc")) as days:
+        with gdask.resumable(tmp_path / "progress", reuse=[double]), xr.open_mfdataset(str(tmp_path / "in*.nc")) as days:
             doubled = xr.apply_ufunc(double, days.t, dask="parallelized", output_dtypes=[int])
             if writer == "netcdf":
                 doubled.to_netcdf(tmp_path / "out.nc")

@@ -11,6 +11,7 @@ import cloudpickle
 
 from gdask._adapter.graphs import Graph, cull
 from gdask._resume.declared import Declared
+from gdask._resume.entries import MODULE_PREFIX
 from gdask._resume.job import Job
 
 
@@ -68,8 +69,12 @@ class Run:
 
 
 @contextmanager
-def running(directory, limit=None, seed=0, succeeds=False, ignores_code=False, reuse=()):
+def running(directory, limit=None, seed=0, succeeds=False, ignores_code=False, reuse=(), same_worker=False):
     """Yield a run. Its progress is kept unless it `succeeds`."""
+    for name, module in sys.modules.copy().items():
+        if name.startswith(MODULE_PREFIX) and not same_worker:
+            module._kept.clear()
+
     job = Job(str(directory), Declared(reuse, {}), ignores_code)
     try:
         yield Run(job, limit, seed)
@@ -83,7 +88,7 @@ def define(monkeypatch, source, name="steps"):
     """Load a project's module, as a new process would."""
     module = types.ModuleType(name)
     monkeypatch.setitem(sys.modules, name, module)
-    file = f"/nowhere/{name}.py"
+    file = module.__file__ = f"/nowhere/{name}.py"
     monkeypatch.setitem(linecache.cache, file, (len(source), None, source.splitlines(True), file))
     exec(compile(source, file, "exec"), vars(module))
     return module

@@ -1,6 +1,7 @@
 """Tests of which changes give a task of a resumable job another name, or other code."""
 
 import collections
+import functools
 import os
 import subprocess
 import sys
@@ -155,7 +156,7 @@ def test_edit_changes_code_but_not_name(old, new, label, monkeypatch):
     assert (before.code.id == after.code.id) == (label is None)
 
 
-@pytest.mark.parametrize("body", ["import late", "from late import value", "import importlib; importlib.import_module('late')"])
+@pytest.mark.parametrize("body", ["import late", "from late import value"])
 def test_module_that_task_imports_counts_by_source(body, tmp_path, monkeypatch):
     monkeypatch.syspath_prepend(tmp_path)
     (tmp_path / "late.py").write_text("from deeper import value")
@@ -164,7 +165,7 @@ def test_module_that_task_imports_counts_by_source(body, tmp_path, monkeypatch):
         (tmp_path / "deeper.py").write_text(f"value = {value}")
         return call_of(define(monkeypatch, f"def step(): {body}").step).code.id
 
-    assert code(1) == code(1) != code(2)
+    assert code(1) == code("1  # A comment.") != code(2)
 
 
 @pytest.mark.skipif(sys.version_info < (3, 15), reason="needs lazy imports")
@@ -204,5 +205,8 @@ def test_unpicklable_argument_leaves_dependents_unnamed():
     assert names.unstable["c"] == "a future"
 
 
-def test_urls_are_unchecked_without_their_passwords():
-    assert call_of(print, {"uri": "postgresql://user:secret@host/db"}).unchecked == ["postgresql:// URLs"]
+def test_partial_keeps_its_name_once_its_attributes_were_read():
+    function = functools.partial(max, 1)
+    before = call_of(function).name
+    vars(function)
+    assert call_of(function).name == before

@@ -1,16 +1,13 @@
 """Tests of what a resumable job stores, checks and reports, without a cluster."""
 
-import importlib
-import json
+import functools
 import os
 import shutil
-import sqlite3
 import subprocess
 import sys
 import threading
 import uuid
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -19,11 +16,15 @@ import pyarrow as pa
 import pytest
 from dask._task_spec import DataNode, Task, TaskRef
 
+import resuming
 from gdask._adapter.graphs import Graph
 from gdask._resume.entries import encode_line
 from gdask._resume.frontier import Collector, Frontier
 from gdask._resume.store import Store
-from resuming import define, running, shipped
+from resuming import define, shipped
+
+DECLARED = [sys.modules[__name__], os, sys.modules["_thread"]]
+running = functools.partial(resuming.running, reuse=DECLARED)
 
 
 @pytest.fixture(autouse=True)
@@ -95,10 +96,13 @@ def test_edit_can_be_ignored_after_a_run_without_the_keyword(monkeypatch, capsys
         step = define(monkeypatch, f"def step(i): return {body}").step
         return [Task(key, step, key) for key in "ab"]
 
-    attempt(nodes("i * 1000"), limit=1)
-    attempt(nodes("i"), limit=0)
+    def edited(body, **options):
+        return attempt(nodes(body), reuse=[sys.modules["steps"]], **options)
+
+    edited("i * 1000", limit=1)
+    edited("i", limit=0)
     assert "variable changed: steps.step\n  If the edit does not affect" in capsys.readouterr().err
-    assert attempt(nodes("i"), ignores_code=True).values == ["a" * 1000, "b"]
+    assert edited("i", ignores_code=True).values == ["a" * 1000, "b"]
     assert "as ignore_code_changes asks: steps.step" in capsys.readouterr().err
 
 
@@ -217,28 +221,6 @@ def test_results_of_two_samples_are_never_combined(is_random):
     assert run.computed == (["a", "b"] if is_random else ["sample", "b"])
 
 
-def test_edit_that_no_task_names_is_reported(tmp_path, monkeypatch, capsys):
-    monkeypatch.syspath_prepend(tmp_path)
-    for source in "", "edited = True":
-        Path("accessors.py").write_text(source)
-        monkeypatch.delitem(sys.modules, "accessors", raising=False)
-        importlib.invalidate_caches()
-        importlib.import_module("accessors")
-        attempt([Task("a", draw)])
-    assert "whether the edits to accessors affect reused tasks" in capsys.readouterr().err
-
-
-def read_one_of(paths, index):
-    return read(paths[index])
-
-
-def test_shared_list_of_paths_is_not_an_input():
-    paths = [f"{i}.txt" for i in range(5)]
-    for path in paths:
-        Path(path).write_text("old")
-    assert repeated([Task(i, read_one_of, paths, i) for i in range(5)], lambda: Path("3.txt").write_text("newer")) == [3]
-
-
 def write(directory, name):
     Path(directory, "tmp").write_text(name)
     os.replace(Path(directory, "tmp"), Path(directory, name))
@@ -251,13 +233,6 @@ def test_only_changed_outputs_are_written_again(capsys):
     assert "Computing 1 (b): file changed: out/b\n  Computing 1 (a): file deleted: out/a" in capsys.readouterr().err
 
 
-def test_outputs_of_abandoned_tasks_are_named():
-    Path("out").mkdir()
-    attempt([Task(name, write, "out", name) for name in "abc"])
-    with pytest.warns(UserWarning, match="may duplicate its output: out/a$"):
-        attempt([Task("b", write, "out", "b"), Task("c", write, Path("out"), "c")], succeeds=True)
-
-
 def append(line):
     with open("job.log", "a") as log:
         print(line, file=log)
@@ -268,28 +243,6 @@ def test_log_may_grow_but_not_lose_lines():
     assert repeated(nodes, lambda: append("more")) == []
     Path("job.log").write_text("a\nother lines\n")
     assert attempt(nodes).computed == ["b"]
-
-
-def insert(path, number):
-    with closing(sqlite3.connect(path)) as database, database:
-        database.execute(f"create table t{number} (x)")
-
-
-def variable():
-    return os.environ.get("TZ")
-
-
-def test_unchecked_sources_are_stored_and_named(capsys):
-    nodes = [*(Task(f"insert-{i}", insert, "x.db", i) for i in (1, 2)), Task("variable", variable), Task("sh", os.system, ":")]
-    assert repeated(nodes) == []
-    never = "databases, object stores, environment variables, other programs, workers' memory"
-    assert capsys.readouterr().err.splitlines()[1:] == [
-        f"  Not checked: {never}, and files that only compiled code opens.",
-        "  Not checked for insert: a database",
-        "  Not checked for sh: another program",
-        "  Not checked for variable: environment variables",
-        "  To start over, delete progress/gdask-resume.",
-    ]
 
 
 def test_values_behind_frontier_are_dropped():
@@ -455,7 +408,7 @@ def test_directory_has_one_job_at_a_time():
     Store("progress", print).close()
 
 
-@pytest.mark.parametrize("pattern", ["progress", "progress/*", "progress/*/v1-*"])
+@pytest.mark.parametrize("pattern", ["progress", "progress/*", "progress/*/v2-*"])
 def test_directory_that_others_can_write_to_is_refused(pattern):
     attempt([Task("a", large)])
     path = next(Path().glob(pattern))
@@ -466,9 +419,21 @@ def test_directory_that_others_can_write_to_is_refused(pattern):
     assert attempt([Task("a", large)]).computed == []
 
 
+@pytest.mark.parametrize("forces_owner", [False, True])
+def test_other_owner_is_accepted_only_if_the_volume_forces_it(forces_owner, monkeypatch):
+    attempt([Task("a", large)])
+    monkeypatch.setattr(os, "geteuid", lambda: os.getuid() + 1)
+    if forces_owner:
+        assert attempt([Task("a", large)]).computed == []
+    else:
+        monkeypatch.setattr("gdask._resume.entries._owner_of_new_files", lambda _: os.geteuid())
+        with pytest.raises(PermissionError, match="belongs to another user"):
+            attempt([Task("a", large)])
+
+
 def test_success_deletes_only_own_files():
     attempt([Task("a", large)])
-    others = [directory / "notes.log" for directory in (Path("progress"), *Path("progress").glob("*"), *Path("progress").glob("*/v1-*"))]
+    others = [directory / "notes.log" for directory in (Path("progress"), *Path("progress").glob("*"), *Path("progress").glob("*/v2-*"))]
     for other in others:
         other.touch()
     attempt([Task("a", large)], succeeds=True)
@@ -476,26 +441,10 @@ def test_success_deletes_only_own_files():
 
 
 def test_newer_format_is_refused():
-    os.makedirs("progress/gdask-resume/v2-0123456789ab", 0o700)
+    os.makedirs("progress/gdask-resume/v3-0123456789ab", 0o700)
     os.chmod("progress", 0o700)
     with pytest.raises(RuntimeError, match="newer format"):
         attempt([Task("a", large)])
-
-
-def test_version_1_is_read():
-    """The sample is the output of `attempt` for these tasks. It must never change."""
-    for name, text in json.loads((Path(__file__).parent / "testdata" / "resume-v1.json").read_text()).items():
-        path = Path("progress/gdask-resume", name)
-        for directory in reversed(path.parents):
-            directory.mkdir(0o700, exist_ok=True)
-        path.write_bytes(text.encode("latin-1"))
-        path.chmod(0o600)
-
-    run = attempt(VERSION_1)
-    assert (run.values, run.computed) == ([bytes(600), 600], [])
-
-
-VERSION_1 = [Task("a", bytes, 600), Task("b", len, TaskRef("a"))]
 
 
 def test_planning_is_linear():

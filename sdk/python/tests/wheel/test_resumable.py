@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import functools
 import importlib
 import os
 import signal
@@ -26,6 +27,7 @@ import gdask
 from conftest import WAIT, until
 
 PARTS = 6
+resumable = functools.partial(gdask.resumable, reuse=[sys.modules[__name__], os])
 
 
 @pytest.fixture(scope="module")
@@ -116,17 +118,54 @@ def test_resume_repeats_no_finished_partition(name, client, tmp_path, progress, 
         frame.to_parquet(tmp_path / "raw" / f"{part}.parquet")
 
     steps = Steps(tmp_path)
-    with pytest.raises(ValueError, match="bad partition"), gdask.resumable(progress):
+    with pytest.raises(ValueError, match="bad partition"), resumable(progress):
         JOBS[name](tmp_path, steps.visit)
     until(lambda: not any(client.run(lambda dask_worker: len(dask_worker.state.executing)).values()))
     assert capsys.readouterr().err == ""
 
-    with gdask.resumable(progress):
+    with resumable(progress):
         resumed = JOBS[name](tmp_path, steps.visit)
     assert f"gdask: resuming from {progress}: reusing" in capsys.readouterr().err
     assert len(steps.executions()) == PARTS * (2 if name == "set_index" else 1) + 1  # set_index first computes its divisions
     assert list(progress.iterdir()) == []
     assert resumed == JOBS[name](tmp_path, lambda number: number)
+
+
+KNOWN_JOBS = [
+    lambda frame, _: frame.groupby("group").value.mean(split_out=2).compute(),
+    lambda frame, _: frame.merge(frame, on="value").set_index("value").describe().compute(),
+    lambda frame, directory: frame[frame.url.str.startswith("https://")].to_parquet(directory / "out", partition_on=["group"]),
+    lambda frame, directory: frame.to_csv(directory / "csv"),
+    lambda frame, _: np.sin(frame.value.to_dask_array()).std().compute(),
+    lambda _, directory: db.read_text(str(directory / "in*.csv")).map(str.split).flatten().frequencies().compute(),
+]
+
+
+@pytest.mark.parametrize("job", KNOWN_JOBS)
+def test_known_steps_need_no_declaration(job, client, tmp_path, progress, capsys):
+    for part in range(2):
+        pd.DataFrame({"group": [0, 1], "value": [part, part + 2], "url": "https://a"}).to_csv(tmp_path / f"in{part}.csv")
+    for _ in range(2):
+        with pytest.raises(Abort), gdask.resumable(progress):
+            job(dd.read_csv(tmp_path / "in*.csv"), tmp_path)
+            raise Abort
+
+    report = capsys.readouterr().err
+    assert "reusing" in report and "Computing" not in report and "reuse=" not in report
+
+
+def test_undeclared_function_runs_again_and_is_named(client, tmp_path, progress, capsys):
+    steps = Steps(tmp_path)
+    visit = steps.visit
+    for _ in range(2):
+        with pytest.raises(Abort), gdask.resumable(progress):
+            dask.delayed(visit)(1).compute()
+            raise Abort
+        assert capsys.readouterr().err.count("  reuse=[visit]\n") == 1
+
+    with gdask.resumable(progress, reuse=[visit]):
+        dask.delayed(visit)(1).compute()
+    assert steps.executions() == [1, 1]
 
 
 KILLED = """
@@ -144,7 +183,7 @@ def step(number, previous):
     return [*previous, Part(number)]
 
 if __name__ == "__main__":
-    with gdask.resumable("progress"), gdask.Client(n_workers=1, dashboard_address=None):
+    with gdask.resumable("progress", reuse=[step]), gdask.Client(n_workers=1, dashboard_address=None):
         parts = []
         for number in range(5):
             parts = dask.delayed(step)(number, parts)
@@ -184,14 +223,14 @@ def test_tasks_look_as_outside_block(client, progress):
         frames = [frame.name for frame in traceback.extract_tb(error.tb)]
         return dask.compute(task, dask.delayed(coroutine)(), optimize_graph=False), frames
 
-    with gdask.resumable(progress):
+    with resumable(progress):
         inside = observe()
     assert inside == observe()
 
 
 def test_futures_are_not_stored_and_say_so_once(client, progress):
     with pytest.warns(UserWarning, match="submit, map and persist are not stored") as caught, pytest.raises(Abort):
-        with gdask.resumable(progress):
+        with resumable(progress):
             assert client.submit(abs, -1).result() == 1
             assert client.submit(abs, -2, priority=1).result() == 2
             assert client.gather(client.map(abs, [-3, -4])) == [3, 4]
@@ -204,7 +243,7 @@ def test_futures_are_not_stored_and_say_so_once(client, progress):
 def test_unpicklable_results_warn_once(client, progress):
     task = dask.delayed(lambda _: threading.Lock())
     worker = next(iter(client.nthreads()))
-    with pytest.warns(UserWarning, match="cannot store the result of lambda.*pickle") as caught, gdask.resumable(progress):
+    with pytest.warns(UserWarning, match="cannot store the result of lambda.*pickle") as caught, resumable(progress):
         assert dask.compute([dask.delayed(bool)(task(i)) for i in range(4)], workers=[worker]) == ([True] * 4,)
         until(lambda: len(caught))
     assert len(caught) == 1
@@ -219,9 +258,9 @@ def test_result_that_cannot_be_loaded_is_computed(client, progress):
         source = dask.delayed(lambda: [Unloadable()][0])()
         return dask.compute(*(dask.delayed(function)(source) for function in functions), workers=next(iter(client.nthreads())))
 
-    with pytest.raises(TypeError), gdask.resumable(progress):
+    with pytest.raises(TypeError), resumable(progress):
         attempt(len)
-    with pytest.warns(UserWarning, match="cannot load a stored result of lambda.*no number"), gdask.resumable(progress):
+    with pytest.warns(UserWarning, match="cannot load a stored result of lambda.*no number"), resumable(progress):
         assert attempt(bool) == (True,)
 
 
@@ -233,12 +272,12 @@ def test_repeated_random_task_gives_up_earlier_results(client, tmp_path, progres
         sample = dask.delayed(os.urandom)(1000)
         return dask.compute(sample[:10], sample[:size], *others, workers=worker, optimize_graph=False)
 
-    with pytest.raises(Abort), gdask.resumable(progress):
+    with pytest.raises(Abort), resumable(progress):
         attempt(20)
         raise Abort
     with dask.annotate(priority=10):
         first = dask.delayed(steps.visit)(1)
-    with gdask.resumable(progress):
+    with resumable(progress):
         short, long, _ = attempt(30, first)
     assert long.startswith(short)
     assert steps.executions() == [1]  # the second plan keeps what the first has finished
@@ -254,10 +293,10 @@ def test_pending_computations_share_their_tasks(client, progress, capsys):
         event.set()
         return client.gather(futures)
 
-    with pytest.raises(Abort), gdask.resumable(progress):
+    with pytest.raises(Abort), resumable(progress):
         attempt()
         raise Abort
-    with gdask.resumable(progress):
+    with resumable(progress):
         assert attempt() == [2, 3]
     assert "Computing" not in capsys.readouterr().err
 
@@ -271,13 +310,13 @@ def test_result_of_outdated_module_is_not_stored(tmp_path, progress, monkeypatch
         (tmp_path / "resumed_helper.py").write_text("def version(): return 22")
         importlib.reload(helper)
 
-        with warnings.catch_warnings(record=True) as caught, pytest.raises(Abort), gdask.resumable(progress):
+        with warnings.catch_warnings(record=True) as caught, pytest.raises(Abort), resumable(progress, reuse=[helper]):
             assert dask.delayed(helper.version)().compute() == 1
             until(lambda: any("another version of the module resumed_helper" in str(warning.message) for warning in caught))
             raise Abort
 
         client.restart()
-        with gdask.resumable(progress):
+        with resumable(progress, reuse=[helper]):
             assert dask.delayed(helper.version)().compute() == 22
 
 
@@ -297,28 +336,28 @@ def test_worker_that_cannot_see_directory_is_named(tmp_path, progress):
         return dask.compute(*(dask.delayed(bytes)(1000 + i) for i in range(8)))
 
     with gdask.Client(n_workers=2, threads_per_worker=1, dashboard_address=None) as client:
-        with pytest.raises(Abort), gdask.resumable(progress):
+        with pytest.raises(Abort), resumable(progress):
             expected = job()
             raise Abort
 
         worker = next(iter(client.nthreads()))
         client.run(hide, str(progress), workers=[worker])
-        with pytest.warns(UserWarning, match=f"worker {worker} cannot see") as caught, gdask.resumable(progress):
+        with pytest.warns(UserWarning, match=f"worker {worker} cannot see") as caught, resumable(progress):
             assert job() == expected
         assert len(caught) == 1
 
 
 def test_pending_futures_keep_their_results(client, progress):
     event = distributed.Event()
-    with pytest.warns(UserWarning, match="futures are still pending"), gdask.resumable(progress):
+    with pytest.warns(UserWarning, match="futures are still pending"), resumable(progress):
         future = client.compute(dask.delayed(lambda event: event.wait())(event))
     event.set()
     assert future.result()
-    assert list(progress.glob("*/v1-*"))
+    assert list(progress.glob("*/v2-*"))
 
 
 def test_local_scheduler_is_named(progress):
-    with pytest.warns(UserWarning, match="local schedulers"), gdask.resumable(progress):
+    with pytest.warns(UserWarning, match="local schedulers"), resumable(progress):
         assert dask.delayed(abs)(-1).compute(scheduler="sync") == 1
 
 
