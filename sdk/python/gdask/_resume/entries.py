@@ -25,10 +25,13 @@ MAX_RESERVE = 1 << 30  # bytes that values leave free for the job's own output, 
 MODULE_PREFIX = "gdask-resume-"  # of this code's module name on workers
 WORKER_LOG = f"{os.urandom(8).hex()}.log"  # appends from several hosts to one file would overwrite each other on NFS
 
+_APPEND = os.O_WRONLY | os.O_CREAT | os.O_APPEND | getattr(os, "O_BINARY", 0)
+_to_json = json.JSONEncoder(separators=(",", ":"), check_circular=False).encode
+
 
 def encode_line(*fields: Any) -> bytes:
     """Return a log line. It starts with the newline, so that an incomplete line cannot damage the next one."""
-    text = json.dumps(fields, separators=(",", ":")).encode()
+    text = _to_json(fields).encode()
     return b"\n%08x %s" % (zlib.crc32(text), text)
 
 
@@ -45,8 +48,12 @@ def open_private(path: str, flags: int) -> int:
 
 def append_lines(path: str, lines: bytes) -> None:
     """Append to a log. Closing it every time makes the lines visible to other NFS clients."""
-    with open(path, "ab", opener=open_private) as log:
-        log.write(lines)
+    log = open_private(path, _APPEND)  # a file object would cost as much as the write
+    try:
+        while lines:
+            lines = lines[os.write(log, lines) :]
+    finally:
+        os.close(log)
 
 
 def check_private(path: str, status: os.stat_result) -> None:
@@ -72,9 +79,9 @@ def _owner_of_new_files(directory: str) -> int | None:
     return None
 
 
-def write_value(value: Any, path: str, classes: Container[str]) -> dict[str, Any]:
+def write_value(value: Any, prefix: str, classes: Container[str]) -> dict[str, Any]:
     """Store a value, in a new file if it is large, and return its description. It refers to the program's `classes` by name."""
-    output = _Output(path)
+    output = _Output(prefix)
     try:
         pickler = _Pickler(output, classes)
         pickler.dump(value)
@@ -85,7 +92,7 @@ def write_value(value: Any, path: str, classes: Container[str]) -> dict[str, Any
 
     if output.file is None:
         return {"inline": base64.b64encode(output.start).decode(), "classes": pickler.classes}
-    return {"file": os.path.basename(path), "size": output.size, "crc32": output.checksum, "classes": pickler.classes}
+    return {"file": os.path.basename(output.file.name), "size": output.size, "crc32": output.checksum, "classes": pickler.classes}
 
 
 def read_value(stored: dict[str, Any], directory: str, classes: dict[str, type]) -> Any:
@@ -136,8 +143,8 @@ def stored_class(name: str) -> Any:
 class _Output:
     """A file that is created only once it has outgrown MAX_INLINE."""
 
-    def __init__(self, path: str) -> None:
-        self.path = path
+    def __init__(self, prefix: str) -> None:
+        self.prefix = prefix  # of its path
         self.file: BinaryIO | None = None
         self.start = b""  # the content, until the file exists
         self.size = 0
@@ -151,11 +158,11 @@ class _Output:
             self.start += view
             return
 
-        disk = shutil.disk_usage(os.path.dirname(self.path))
+        disk = shutil.disk_usage(os.path.dirname(self.prefix))
         if disk.total and disk.free - view.nbytes < min(disk.total // 10, MAX_RESERVE):
             raise OSError(f"the disk is almost full, with {disk.free / 1e6:,.1f} MB free")
         if self.file is None:
-            self.file = open(self.path, "xb", opener=open_private)
+            self.file = open(f"{self.prefix}-{os.urandom(4).hex()}.value", "xb", opener=open_private)
             self.file.write(self.start)
         self.file.write(view)
 
@@ -166,8 +173,9 @@ class _Output:
     def discard(self) -> None:
         with suppress(OSError):
             self.close()
-        with suppress(OSError):
-            os.unlink(self.path)
+        if self.file:
+            with suppress(OSError):
+                os.unlink(self.file.name)
 
 
 class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]

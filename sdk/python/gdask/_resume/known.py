@@ -60,6 +60,7 @@ def is_record(value: object) -> bool:
     return isinstance(value, type) and (hasattr(value, "__dataclass_fields__") or issubclass(value, tuple))
 
 
+@functools.lru_cache(256)
 def is_known_class(cls: type) -> bool:
     """Return whether a class is known, or is a record whose only methods are generated ones."""
     if not is_record(cls):

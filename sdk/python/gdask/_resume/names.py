@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import functools
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from dask._task_spec import Alias, DataNode, Dict, GraphNode, NestedContainer, Task, TaskRef
@@ -21,7 +22,7 @@ from gdask_pickle.runspecs import BARRIER_PREFIX
 _CONTAINERS = [("builtins", name) for name in ("dict", "list", "set", "tuple")]
 
 
-@dataclass
+@dataclass(slots=True)
 class Call:
     """A task of a graph. Aliases and literals are not calls: they count as part of the calls that use them."""
 
@@ -33,12 +34,24 @@ class Call:
     reach: tuple[Any, ...]  # an observer.Reach, as workers can unpickle it
 
 
-@dataclass
 class _Step:
     """One function call in a task, with its literal arguments."""
 
-    mentions: set[Mention] = field(default_factory=set)
-    keys: list[Any] = field(default_factory=list)  # of the nodes that it uses
+    __slots__ = ("mentions", "keys")
+
+    def __init__(self) -> None:
+        self.mentions: set[Mention] = set()
+        self.keys: list[Any] = []  # of the nodes that it uses
+
+
+class _Kind(NamedTuple):
+    """What the calls with the same functions have in common."""
+
+    code: Code
+    steps: frozenset[frozenset[Mention]]
+    known_steps: set[frozenset[Mention]]
+    is_known: bool
+    reach: tuple[Any, ...]  # without the paths in the arguments
 
 
 class _Node(NamedTuple):
@@ -64,7 +77,7 @@ class Names:
         self._twins: Counter[bytes] = Counter()
         self._steps: list[_Step] = []  # of the node that is being described
         self._step = _Step()  # the current one
-        self._kinds: dict[Any, Call] = {}  # a call for each combination of mentions; the tasks of a layer mostly share one
+        self._kind_of = functools.cache(self._describe_kind)
 
         # The order is depth first, by position of the arguments. Unlike the keys' order, it is the same in every run.
         described: dict[Any, tuple[bytes, list[Any], list[_Step]]] = {}
@@ -111,23 +124,24 @@ class Names:
 
     def _leave(self, outer: _Step) -> None:
         self._step.mentions = self._digester.mentions
-        self._steps.append(self._step)
+        if self._step.mentions or self._step.keys:
+            self._steps.append(self._step)
         self._enter(outer)
 
     def _expression(self, node: Any, resolve: Callable[[Any], bytes]) -> bytes:
         """Return the digest of a node or one of its arguments. `resolve` returns the digest that stands for a key."""
         digest = self._digester.digest
-        if isinstance(node, TaskRef):
-            return resolve(node.key)
-        if not isinstance(node, GraphNode):
+        if not isinstance(node, Task):
+            if isinstance(node, TaskRef):
+                return resolve(node.key)
             if type(node) is str:
                 self._digester.add_word(node)
-            return digest(node)
-        if isinstance(node, Alias):
-            return resolve(node.target)
-        if isinstance(node, DataNode):
-            return digest(node.value)
-        if not isinstance(node, Task):
+            if not isinstance(node, GraphNode):
+                return digest(node)
+            if isinstance(node, Alias):
+                return resolve(node.target)
+            if isinstance(node, DataNode):
+                return digest(node.value)
             raise UnstableError(f"a graph node of type {type(node).__name__}")
 
         arguments = node.args
@@ -148,7 +162,7 @@ class Names:
             outer.mentions = self._digester.mentions
             self._enter(_Step())
 
-        parts = [digest(node.func), *(self._expression(argument, resolve) for argument in arguments)]
+        parts = [digest(node.func), *[self._expression(argument, resolve) for argument in arguments]]
         for name, argument in node.kwargs.items():
             parts += b"keyword", name.encode(), self._expression(argument, resolve)
         if type(node) is not Task:
@@ -176,13 +190,14 @@ class Names:
             return
 
         inputs = [self._named[dependency] for dependency in dependencies]
-        mentions = [frozenset(step.mentions.union(*(self._named[used].mentions for used in step.keys))) for step in steps]
-        shape = frozenset(mentions), type(key) is tuple
-        if shape not in self._kinds and (opaque := [subject for step in mentions for kind, subject in step if kind == OPAQUE]):
-            self.unstable[key] = f"an argument that cannot be compared ({opaque[0].__name__})"
-            return
         if not isinstance(node, Task):
-            self._named[key] = inputs[0] if inputs else _Node(digest, [], mentions[0])
+            self._named[key] = inputs[0] if inputs else _Node(digest, [], steps[0].mentions if steps else ())
+            return
+
+        arguments = [_split(step.mentions.union(*[self._named[used].mentions for used in step.keys])) for step in steps]
+        kind = self._kind_of(frozenset([functions for functions, _ in arguments]))
+        if isinstance(kind, str):
+            self.unstable[key] = kind
             return
 
         # Identical calls under different keys, as in a simulation, may have different results.
@@ -191,26 +206,29 @@ class Names:
         name = digest_of(name, b"%d" % self._twins[name])
         self._named[key] = _Node(name, [key], ())
 
-        kind = self._kinds.get(shape) or self._kinds.setdefault(shape, self._kind_of(*shape))
-        calls = [call for named in inputs for call in named.calls]
-        self.calls[key] = Call(name.hex(), kind.code, calls, kind.steps, kind.is_known, kind.reach)
+        reach = kind.reach
+        for functions, strings in arguments:
+            if strings and functions in kind.known_steps:  # in a step of a collection, words are names of columns
+                reach = (reach[0] + tuple([text for what, text in strings if what == PATH or type(key) is not tuple]), *reach[1:])
+            elif strings:
+                reach = (reach[0], reach[1] + tuple({text for _, text in strings}), *reach[2:])
+        self.calls[key] = Call(name.hex(), kind.code, [call for named in inputs for call in named.calls], kind.steps, kind.is_known, reach)
 
-    def _kind_of(self, steps: frozenset[frozenset[Mention]], is_partition: bool) -> Call:
-        """Return a call without its name and inputs."""
+    def _describe_kind(self, steps: frozenset[frozenset[Mention]]) -> _Kind | str:
+        """Return the kind of a call, or why it has no name."""
+        if opaque := [subject for step in steps for kind, subject in step if kind == OPAQUE]:
+            return f"an argument that cannot be compared ({opaque[0].__name__})"
+
         code = self._index.code_of(frozenset(subject for step in steps for kind, subject in step if kind == CODE))
-        library_paths: set[str] = set()
-        paths = set(code.paths)
+        known_steps = set()
         declarable = set()
-        is_known = True
         is_seen = code.is_observable
         opens_urls = False
         for step in steps:
             uses = [subject for kind, subject in step if kind == USE]
-            if all(use.is_known for use in uses):  # in a step of a collection, words are names of columns
-                library_paths.update(subject for kind, subject in step if kind == PATH or (kind == WORD and not is_partition))
+            if all(use.is_known for use in uses):
+                known_steps.add(step)
             else:
-                paths.update(subject for kind, subject in step if kind in (PATH, WORD))
-                is_known = False
                 is_seen &= all(is_observable(use.module) or references.is_project(use.module) for use in uses)
 
             has_output = any(kind == METHOD and subject.startswith(("to_", "save", *CLOCK)) for kind, subject in step)
@@ -219,9 +237,17 @@ class Names:
             declarable.add(frozenset(mention for mention in step if mention.kind == USE or (mention.kind == EXTERNAL and not is_plain)))
 
         kinds = {kind for step in steps for kind, _ in step}
+        is_known = len(known_steps) == len(steps)
         keeps_state = not is_known and (CACHE in kinds or code.keeps_state or not is_seen)
-        reach = Reach(tuple(library_paths), tuple(paths), code.patterns, code.sources, is_seen, keeps_state, opens_urls, METHOD in kinds)
-        return Call("", code, [], frozenset(declarable), is_known, tuple(reach))
+        reach = Reach((), tuple(code.paths), code.patterns, code.sources, is_seen, keeps_state, opens_urls, METHOD in kinds)
+        return _Kind(code, frozenset(declarable), known_steps, is_known, tuple(reach))
+
+
+def _split(mentions: set[Mention]) -> tuple[frozenset[Mention], list[Mention]]:
+    """Separate the strings, which differ between the tasks of a layer, from the other mentions."""
+    strings = [mention for mention in mentions if mention[0] in (PATH, WORD)]
+    mentions.difference_update(strings)
+    return frozenset(mentions), strings
 
 
 def _is_container(task: Task, function: tuple[Any, Any]) -> bool:

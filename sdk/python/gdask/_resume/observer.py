@@ -43,6 +43,7 @@ from gdask._resume.stamps import (
 
 URL = re.compile(r"(?!file:)[a-z][a-z0-9+]{1,20}(?:://|::)")
 
+_PATHS = (str, bytes, pathlib.PurePath)
 _PROGRAMS = ("subprocess.Popen", "os.system", "os.posix_spawn", "os.fork")
 _EXTERNAL = {"socket.connect": "the network", "sqlite3.connect": "a database", **dict.fromkeys(_PROGRAMS, "another program")}
 _LISTS = ("os.listdir", "os.scandir")
@@ -86,8 +87,9 @@ class Observer:
         self._expanded: set[str] = set()  # the named paths that a library was seen to get
         self._relative: set[str] = set()  # the paths that depend on the working directory
 
-        self._library_paths = set(self.add_names(reach.library_paths))
-        self._library_paths.difference_update(self.add_names(reach.paths))
+        self._library_paths = set(self.add_names(reach.library_paths)) if reach.library_paths else set()
+        if reach.paths:
+            self._library_paths.difference_update(self.add_names(reach.paths))
         for value in inputs:
             self.add_value(value)
 
@@ -102,11 +104,12 @@ class Observer:
 
     def add_value(self, value: Any) -> None:
         """Note the paths in an input or a result."""
-        items = list(value.values() if type(value) is dict else value) if type(value) in (list, tuple, set, dict) else [value]
-        if len(items) <= MAX_PATHS:
-            self.add_names(items)
-        elif isinstance(items[0], (str, os.PathLike)) and not self._is_observable:
-            self.add_names(as_patterns(list(map(str, items))))
+        items = (value.values() if type(value) is dict else value) if type(value) in (list, tuple, set, dict) else [value]
+        if len(items) > MAX_PATHS:
+            are_paths = not self._is_observable and isinstance(next(iter(items)), _PATHS)
+            items = as_patterns(list(map(str, items))) if are_paths else ()
+        if names := [item for item in items if isinstance(item, _PATHS)]:
+            self.add_names(names)
 
     def add_names(self, values: Iterable[Any]) -> list[str]:
         """Note the values that may be paths, and return those paths."""
@@ -216,6 +219,9 @@ class Observer:
 
     def files(self) -> list[File]:
         """Return what a later run must check, once the task has finished."""
+        if not (self._opened or self._named or self._reach.keeps_state) and self._is_observable:
+            return []
+
         files = [file for path, (use, before) in self._opened.copy().items() if (file := _after_use(use, path, before))]
         recorded = {path for use, path, _ in files if use != CREATED and not os.path.isdir(path)}
         listed = set() if self._is_observable else set(filter(None, map(self._resolve, self._reach.patterns)))
@@ -241,7 +247,7 @@ class Observer:
         if self._reach.keeps_state:
             forget(path for use, path, _ in files if use == WRITTEN)
             files.append(shared.kept())
-        return with_sent_code(files)
+        return files and with_sent_code(files)
 
 
 def _after_use(use: str, path: str, before: Any) -> File | None:

@@ -62,7 +62,7 @@ class RecordedTask(Task):
         inputs = list(values.values()) if values else []
         reach = Reach(*assignment.reach)
         observer = Observer(assignment.directory, assignment.entry, reach, inputs)
-        classes = _unknown_classes(inputs, reach.calls_methods)
+        classes = _unknown_classes(inputs, reach.calls_methods) if inputs else []
         start = time.perf_counter()
         with observer:
             value = self.original(values)
@@ -99,14 +99,13 @@ class RecordedTask(Task):
             external = sorted(observer.external)  # a URL in the result has not been used
             observer.add_value(value)
             line = encode_line("result", assignment.entry, time.time(), observer.files(), external, stored, round(seconds, 3), classes)
-            append_lines(os.path.join(directory, WORKER_LOG), line)
+            append_lines(directory + os.sep + WORKER_LOG, line)
         except Exception as error:
             self._report("write", repr(error))
 
     def _write(self, value: Any) -> dict[str, Any] | None:
-        path = os.path.join(self.assignment.directory, f"{self.assignment.entry}-{os.urandom(4).hex()}.value")
         try:
-            return write_value(value, path, self.assignment.classes)
+            return write_value(value, self.assignment.directory + os.sep + self.assignment.entry, self.assignment.classes)
         except OSError as error:
             self._report("write", str(error))
         except Exception as error:
