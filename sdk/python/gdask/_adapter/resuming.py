@@ -4,11 +4,17 @@ from __future__ import annotations
 
 import asyncio
 import threading
-from collections.abc import Callable, Iterator
+import weakref
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
+from pathlib import PurePath
+from types import FunctionType
 from typing import Any, Protocol
 
 from gdask._adapter.graphs import Graph
+
+MAX_SETUP_STRINGS = 100
 
 
 class Job(Protocol):
@@ -27,6 +33,30 @@ class Job(Protocol):
 
     def warn(self, kind: str, message: str) -> None:
         """Warn of the first problem of a kind."""
+
+
+class Setups:
+    """What a client has run on its workers outside of tasks, as far as it may name files. It keeps none of their data alive."""
+
+    def __init__(self) -> None:
+        self._code: weakref.WeakSet[Any] = weakref.WeakSet()
+        self._strings: deque[str] = deque(maxlen=MAX_SETUP_STRINGS)
+
+    def add(self, function_or_plugin: Any, arguments: Iterable[Any]) -> None:
+        """Note a call of `run` or `register_plugin`."""
+        if isinstance(function_or_plugin, FunctionType):  # a lambda is gone after the call
+            self._code.add(function_or_plugin)
+            parts = function_or_plugin.__code__.co_consts
+        else:
+            self._code.add(type(function_or_plugin))
+            parts = tuple(getattr(function_or_plugin, "__dict__", {}).values())
+
+        strings = {str(part) for part in (*parts, *arguments) if isinstance(part, (str, PurePath))}
+        self._strings.extend(text for text in strings.difference(self._strings) if len(text) < 1024)
+
+    def values(self) -> list[Any]:
+        """Return the functions, classes and strings."""
+        return [*self._code, *self._strings]
 
 
 # The blocks that this process is in, each with the thread or asyncio task that entered it. Callers check this first, so

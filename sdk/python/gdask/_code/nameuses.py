@@ -206,7 +206,9 @@ def _container(node: ast.AST, scope: _Scope) -> str:
     """Return the word of the outermost container that an expression indexes."""
     while isinstance(node, ast.Subscript) or (isinstance(node, ast.Attribute) and node.attr in _INDEXERS):
         node = node.value
-    return "globals" if isinstance(node, ast.Call) and _last_name(node.func) == "globals" else _word(node, scope)
+    if isinstance(node, ast.Call) and _last_name(node.func) == "globals":
+        return "globals"
+    return f"{node.func.id}:return" if isinstance(node, ast.Call) and isinstance(node.func, ast.Name) else _word(node, scope)
 
 
 def _word(node: ast.AST, scope: _Scope) -> str:

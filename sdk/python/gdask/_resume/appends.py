@@ -100,7 +100,7 @@ class Appends:
             size = _size_of(write)
             if marker not in self._replaced and _has_earlier_rows(marker, size):
                 raise RuntimeError(
-                    f"gdask.resumable refuses to append to {write.target} again: it still has what an earlier run of this job appended. "
+                    f"gdask.resumable refuses to append to {write.target} again: it has grown since an earlier run began to append. "
                     f"Restore it, or leave out the append. If this run appends other data, delete {marker}"
                 )
             self._sizes[marker] = size

@@ -73,7 +73,7 @@ class Declared:
         added = [self._expression(*name) for name in sorted(names)]
         imports = sorted({module for _, module in added if module})
         line = f"reuse=[{', '.join(dict.fromkeys([*present, *(expression for expression, _ in added)]))}]"
-        return f"{line} (after import {', '.join(imports)})" if imports else line
+        return f"import {', '.join(imports)}\n  {line}" if imports else line
 
     def _expression(self, module: str, name: str) -> tuple[str, str]:
         """Return an expression that covers a name, and the module that it needs imported, if any."""
@@ -86,7 +86,7 @@ class Declared:
                 if callable(scope.get(variable)) and any(use[:2] == (module, wanted) for use in _uses_in(scope[variable])):
                     return prefix + variable, ""
 
-        expression = f"{module}.{top}" if top.isidentifier() and module != "__main__" else module
+        expression = f"{module}.{top}" if top.isidentifier() and not top.startswith("_") and module != "__main__" else module
         return expression, "" if type(self._scope.get(module)) is types.ModuleType else module
 
 

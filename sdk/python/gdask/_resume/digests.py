@@ -11,6 +11,7 @@ from __future__ import annotations
 import copyreg
 import functools
 import hashlib
+import inspect
 import json
 import marshal
 import os
@@ -28,7 +29,7 @@ from dask.utils import methodcaller
 from gdask._code import definitions, references
 from gdask._resume.entries import name_of_class
 from gdask._resume.known import CLOCK, is_known, is_known_class, is_record
-from gdask._resume.observer import URL
+from gdask._resume.observer import ANY_FUNCTION, URL
 from gdask._resume.stamps import MAX_PATHS, as_patterns
 
 MAX_WORD = 255  # characters in a file name
@@ -68,7 +69,8 @@ EXTERNAL = "external"  # a description of an input that is no file
 PATH = "path"  # a string that may be a path
 WORD = "word"  # one without a separator or extension, which more often is something else
 METHOD = "method"  # the name of a method that is called on an input
-CACHE = "cache"  # a function with a cache; there is no subject
+CACHE = "cache"  # the name of a function with a cache
+INSTANCE = "instance"  # an object of one of the project's classes, which tasks may share; there is no subject
 OPAQUE = "opaque"  # the type of a part that cannot be pickled, and that the digest therefore does not cover
 
 
@@ -167,7 +169,10 @@ class Digester:
         return marshal.dumps(text, 2)
 
     def add_word(self, text: str) -> None:
-        """Note a string that a function gets directly. It may name an output that does not exist yet, or the current time."""
+        """Note a string that a function gets directly. It may name an output that does not exist yet, an accessor, or the current time."""
+        for member in references.extensions(text) if text.isidentifier() else ():
+            self.digest(member)
+
         if text in CLOCK:
             self.mentions.add(Mention(EXTERNAL, "the clock"))
         elif len(text) <= MAX_WORD and "://" not in text:
@@ -240,19 +245,20 @@ class Digester:
             self.mentions.add(Mention(USE, use_of(value)))
         elif kind is methodcaller:
             self.mentions.add(Mention(METHOD, value.method))
-            self.mentions.update([Mention(EXTERNAL, "the clock")] if value.method in CLOCK else [])
-            parts += map(self.digest, references.extensions(value.method))
+            self.add_word(value.method)
+            self.mentions.discard(Mention(WORD, value.method))
 
         if not (use := use_of(kind)).is_known:  # its class stands for whatever it consists of, unless the task calls it
             inner = self.mentions if callable(value) else {mention for mention in self.mentions if mention.kind != USE}
             self.mentions = inner | {Mention(USE, use._replace(is_data=not callable(value)))}
+            self.mentions.update([Mention(INSTANCE, None)] if references.is_project(use.module) else [])
         return parts
 
     def _global_parts(self, value: Any, name: str) -> list[bytes]:
         """Return the parts of an object that is pickled by name, such as a compiled function or one with a cache."""
         module = self.digest(sys.modules.get(getattr(value, "__module__", None) or ""))
         if hasattr(value, "cache_info"):  # its code is the wrapped function, and not the whole module
-            self.mentions = {Mention(CACHE, None)}
+            self.mentions = {Mention(CACHE, getattr(getattr(inspect.unwrap(value), "__code__", None), "co_name", ANY_FUNCTION))}
         self.mentions.add(Mention(USE, use_of(value)))
         return [b"global", name.encode(), module, self.digest(getattr(value, "__wrapped__", None))]
 

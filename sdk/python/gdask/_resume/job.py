@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import os
 import sys
 import threading
@@ -124,6 +125,7 @@ class Job:
         with self._planning:
             self._planner.can_load = bool(visible_to) or not hidden_from
             self._planner.environment = client._gdask.code.environment
+            self._planner.setups = client._gdask.submissions.setups.values()
             plan = Plan(self._planner, graph.nodes, outputs)
             self._collector.follow(plan)
             self._report(plan)
@@ -183,7 +185,7 @@ class Job:
 
             if not client.asynchronous and os.path.isdir(directory):
                 with suppress(Exception):  # a policy may forbid `run`, or a worker may be too busy
-                    replies = client.run(os.path.isdir, directory, on_error="ignore", callback_timeout=PROBE_TIMEOUT)
+                    replies = client.run(functools.partial(os.path.isdir, directory), on_error="ignore", callback_timeout=PROBE_TIMEOUT)
                     self._hidden_from[client] = {worker: reply is False for worker, reply in replies.items()}
 
             if hidden := sorted(worker for worker, is_hidden in self._hidden_from[client].items() if is_hidden):

@@ -33,7 +33,7 @@ _EXCEPTIONS = _words("""
     pandas._config pandas.core.computation pandas.io.clipboards pandas.io.iceberg pandas.io.sql scipy.datasets
     xarray.backends.pydap_ xarray.tutorial zarr.storage._obstore
 """)
-CLOCK = ("now", "today", "utcnow")  # as methods, and as dates
+CLOCK = ("astimezone", "fromtimestamp", "now", "today", "utcnow")  # these methods and dates depend on the time, or on its zone
 
 # Workers see every file that these and the standard library open, unless code uses one of the words below.
 _OBSERVABLE = _words("""

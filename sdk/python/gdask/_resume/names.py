@@ -12,14 +12,29 @@ from dask._task_spec import Alias, DataNode, Dict, GraphNode, NestedContainer, T
 from dask.utils import M
 
 from gdask._code import references
-from gdask._resume.digests import CACHE, CODE, EXTERNAL, METHOD, OPAQUE, PATH, USE, WORD, Digester, Mention, UnstableError, digest_of
+from gdask._resume.digests import (
+    CACHE,
+    CODE,
+    EXTERNAL,
+    INSTANCE,
+    METHOD,
+    OPAQUE,
+    PATH,
+    USE,
+    WORD,
+    Digester,
+    Mention,
+    UnstableError,
+    digest_of,
+)
 from gdask._resume.known import CLOCK, is_observable, is_record, only_computes
-from gdask._resume.observer import Reach
+from gdask._resume.observer import ANY_FUNCTION, Reach
 from gdask._resume.shuffles import is_barrier
 from gdask._resume.taskcode import Code, CodeIndex
 from gdask_pickle.runspecs import BARRIER_PREFIX
 
 _CONTAINERS = [("builtins", name) for name in ("dict", "list", "set", "tuple")]
+_CONTAINERS += [("dask._task_spec", "_identity_cast"), ("itertools", "repeat")]  # a bag's arguments
 
 
 @dataclass(slots=True)
@@ -65,7 +80,7 @@ class _Node(NamedTuple):
 class Names:
     """The calls of a graph."""
 
-    def __init__(self, nodes: Mapping[Any, GraphNode], outputs: Iterable[Any]) -> None:
+    def __init__(self, nodes: Mapping[Any, GraphNode], outputs: Iterable[Any], setups: Iterable[Any] = ()) -> None:
         self.calls: dict[Any, Call] = {}  # by key, inputs first
         self.unstable: dict[Any, str] = {}  # why the other nodes have no name, by key
 
@@ -78,6 +93,7 @@ class Names:
         self._steps: list[_Step] = []  # of the node that is being described
         self._step = _Step()  # the current one
         self._kind_of = functools.cache(self._describe_kind)
+        self._setup_paths = self._paths_of(setups)  # any function may use what these have left in the workers' memory
 
         # The order is depth first, by position of the arguments. Unlike the keys' order, it is the same in every run.
         described: dict[Any, tuple[bytes, list[Any], list[_Step]]] = {}
@@ -93,6 +109,16 @@ class Names:
                 pending += reversed(described[key][1])
             else:
                 self.unstable[key] = "a future"
+
+    def _paths_of(self, values: Iterable[Any]) -> tuple[str, ...]:
+        """Return the paths and patterns that some functions, classes and strings name."""
+        self._digester.mentions = set()
+        for value in values:
+            self._digester.digest(value)
+
+        others, strings = _split(self._digester.mentions)
+        code = self._index.code_of(frozenset(subject for kind, subject in others if kind == CODE))
+        return *(text for _, text in strings), *code.paths, *code.patterns
 
     def calls_of(self, key: Any) -> list[Any]:
         """Return the key of the call whose result a node has, if any."""
@@ -238,8 +264,10 @@ class Names:
 
         kinds = {kind for step in steps for kind, _ in step}
         is_known = len(known_steps) == len(steps)
-        keeps_state = not is_known and (CACHE in kinds or code.keeps_state or not is_seen)
-        reach = Reach((), tuple(code.paths), code.patterns, code.sources, is_seen, keeps_state, opens_urls, METHOD in kinds)
+        keepers = code.keepers.union(code.keeping_methods if INSTANCE in kinds else (), () if is_seen else [ANY_FUNCTION])
+        keepers |= {subject for step in steps - known_steps for kind, subject in step if kind == CACHE}
+        paths = () if is_known else (*code.paths, *self._setup_paths)
+        reach = Reach((), paths, code.patterns, code.sources, is_seen, keepers, opens_urls, METHOD in kinds)
         return _Kind(code, frozenset(declarable), known_steps, is_known, tuple(reach))
 
 

@@ -7,17 +7,20 @@ their paths. For any other code, everything that the task has the name of counts
 from __future__ import annotations
 
 import functools
+import glob
 import importlib.util
 import os
 import pathlib
 import re
+import shutil
 import stat
 import sys
 import threading
+import traceback
 from collections.abc import Iterable
 from contextlib import suppress
 from contextvars import ContextVar
-from types import FrameType
+from types import FrameType, FunctionType
 from typing import Any, NamedTuple
 
 from distributed.utils import thread_state  # type: ignore[attr-defined]
@@ -28,6 +31,7 @@ from gdask._resume.sharedfiles import forget, keep, shared_files, with_sent_code
 from gdask._resume.stamps import (
     APPENDED,
     CREATED,
+    LISTING,
     MAX_PATHS,
     NAMED,
     READ,
@@ -42,22 +46,24 @@ from gdask._resume.stamps import (
 )
 
 URL = re.compile(r"(?!file:)[a-z][a-z0-9+]{1,20}(?:://|::)")
+ANY_FUNCTION = "*"
 
 _PATHS = (str, bytes, pathlib.PurePath)
 _PROGRAMS = ("subprocess.Popen", "os.system", "os.posix_spawn", "os.fork")
 _EXTERNAL = {"socket.connect": "the network", "sqlite3.connect": "a database", **dict.fromkeys(_PROGRAMS, "another program")}
 _LISTS = ("os.listdir", "os.scandir")
 _THREAD_EVENTS = ("_thread.start_new_thread", "_thread.start_joinable_thread")
-_UNAUDITED = {(os, "stat"): "test", (os, "lstat"): "test", (os, "access"): "test", (os.path, "expanduser"): "expand"}
 _EVENTS = frozenset(
     ["open", "os.rename", "os.link", "os.symlink", "os.mkdir", "os.remove", "pickle.find_class", "test", "expand", *_LISTS]
 ).union(_THREAD_EVENTS, _EXTERNAL)
 _SYSTEM = ("/proc/", "/sys/", "/dev/fd/", STANDARD_LIBRARY)
+_INSTALLED = re.compile(r"(?:site|dist)-packages|/gdask_[a-z]+/\w+\.py$")  # a worker may have unpacked its own code anywhere
 _WORKER = re.compile(r"distributed|zict|gdask(_tasks|_worker|_program|_compat|-.*)?")  # the packages of the worker itself
 _MODULE_SEARCHES = ("_frozen_importlib_external", "importlib._bootstrap_external", "importlib.metadata")
 
 _current: ContextVar[Observer | None] = ContextVar("gdask_observer", default=None)  # asyncio passes it on to other threads
 _running: set[Observer] = set()
+_logs: set[str] = set()  # the files that tasks have opened for appending, and may have left open
 
 
 class Reach(NamedTuple):
@@ -68,7 +74,7 @@ class Reach(NamedTuple):
     patterns: tuple[str, ...]  # the paths that its code may build
     sources: frozenset[str]  # the files that are compared as code
     is_observable: bool  # whether it opens files only in ways that this module sees
-    keeps_state: bool  # whether it may leave something in memory for other tasks
+    keepers: frozenset[str]  # the names of its functions that may leave what they read in memory for other tasks, or ANY_FUNCTION
     opens_urls: bool  # whether it may open a URL among its inputs
     calls_methods: bool  # whether it calls methods of its inputs by name
 
@@ -86,6 +92,8 @@ class Observer:
         self._named: dict[str, os.stat_result | None] = {}  # with their status before the task
         self._expanded: set[str] = set()  # the named paths that a library was seen to get
         self._relative: set[str] = set()  # the paths that depend on the working directory
+        self._kept: set[str] = set()  # the paths that it may have left in memory
+        self._thread = threading.get_ident()
 
         self._library_paths = set(self.add_names(reach.library_paths)) if reach.library_paths else set()
         if reach.paths:
@@ -138,7 +146,7 @@ class Observer:
         except Exception:  # from the object's own method, a deleted working directory, or a temporary file of bytecode
             return ""
 
-        if "site-packages" in path or "dist-packages" in path or path.startswith(_SYSTEM) or path in self._reach.sources:
+        if _INSTALLED.search(path) or path.startswith(_SYSTEM) or path in self._reach.sources:
             return ""
         if not os.path.isabs(text):
             self._relative.add(path)
@@ -169,16 +177,25 @@ class Observer:
             self._note(path, UPDATED)
             self._note(f"{path}-wal", UPDATED)
         elif event in _PROGRAMS:
-            self._is_observable = False
-            command = arguments[1 if event != "os.system" else 0] if arguments else ()
-            for argument in command if isinstance(command, (list, tuple)) else [command]:
-                self.add_names([argument, *re.split(r"[\s'\"=<>|;]+", os.fsdecode(argument))])
+            self._run(arguments[1 if event != "os.system" else 0] if arguments else ())
         elif event in _THREAD_EVENTS:
             vars(arguments[0].__self__)["gdask_observer"] = self
+
+    def _run(self, command: Any) -> None:
+        self._is_observable = False
+        arguments = list(map(os.fsdecode, command if isinstance(command, (list, tuple)) else [command]))
+        words = [word for argument in arguments for word in re.split(r"[\s'\"=<>|;]+", argument)]
+        program = shutil.which(words[0]) or "" if words else ""
+        self.add_names([*arguments, *words, "" if program.startswith(("/usr/", "/bin/", sys.prefix)) else program])
+
+        # Python finds a program's modules beside its script, or in the working directory.
+        homes = [os.path.dirname(word) for word in words if word.endswith(".py") or (word in ("-c", "-m") and "python" in words[0])]
+        self.add_names(os.path.join(glob.escape(home), *pattern) for home in homes for pattern in (["*.py"], ["*", "*.py"]))
 
     def _open(self, name: Any, flags: int) -> None:
         path = self._resolve(name)
         if flags & os.O_APPEND and not flags & os.O_RDWR:
+            _logs.add(path)
             self._note(path, APPENDED)
         elif flags & (os.O_WRONLY | os.O_RDWR):
             self._note(path, WRITTEN)
@@ -190,28 +207,33 @@ class Observer:
     def _expand(self, name: Any) -> None:
         for path in self.add_names([name]):
             self._expanded.add(path)
-            if not os.path.isdir(path):
-                self._keep(READ, path, stamp_of(self._named[path]))
+            if self._may_keep(path) and not os.path.isdir(path):
+                keep((READ, path, stamp_of(self._named[path])))
 
     def _note(self, path: str, use: str) -> None:
         earlier, stamp = self._opened.get(path, ("", None))
-        if not path or earlier in (use, WRITTEN, UPDATED) or (earlier and use == READ and earlier != CREATED):
-            return
-        if use == CREATED and earlier == READ and stamp:  # it has been listed
+        if path and use in (READ, UPDATED) and earlier in ("", READ, UPDATED) and self._may_keep(path):
+            keep((READ, path, stamp if earlier else stamp_of(stat_of(path))))  # now, since another thread may use the cache meanwhile
+
+        is_listed = earlier == READ and stamp and use == CREATED
+        if not path or is_listed or earlier in (use, WRITTEN, UPDATED) or (use == READ and earlier == APPENDED):
             return
 
-        stamp = stamp_of(stat_of(path))
-        self._opened[path] = use, stamp
-        if use in (READ, UPDATED):
-            self._keep(READ, path, stamp)
-        elif use != CREATED and (self._expanded or not self._is_observable):
+        self._opened[path] = use, stamp_of(stat_of(path))
+        if use in (WRITTEN, APPENDED) and (self._expanded or not self._is_observable):
             # If the task is killed, its peers must know that the unfinished file in their directory is no input.
             append_lines(os.path.join(self._directory, WORKER_LOG), encode_line("writing", self._entry, path))
 
-    def _keep(self, use: str, path: str, stamp: Any) -> None:
-        # This cannot wait for the end of the task, since another thread may use its cache before that.
-        if self._reach.keeps_state and path not in self._library_paths:
-            keep((use, path, stamp))
+    def _may_keep(self, path: str) -> bool:
+        """Return whether the code that is reading a path now may leave its content in memory."""
+        keepers = self._reach.keepers
+        if not keepers or path in self._library_paths:
+            return False
+
+        callers = {frame.f_code.co_name for frame, _ in traceback.walk_stack(sys._getframe())}
+        if threading.get_ident() != self._thread or not keepers.isdisjoint([ANY_FUNCTION, *callers]):
+            self._kept.add(path)
+        return path in self._kept
 
     def has_effects(self) -> bool:
         """Return whether the task was seen doing more than reading files."""
@@ -219,7 +241,7 @@ class Observer:
 
     def files(self) -> list[File]:
         """Return what a later run must check, once the task has finished."""
-        if not (self._opened or self._named or self._reach.keeps_state) and self._is_observable:
+        if not (self._opened or self._named or self._reach.keepers) and self._is_observable:
             return []
 
         files = [file for path, (use, before) in self._opened.copy().items() if (file := _after_use(use, path, before))]
@@ -229,7 +251,13 @@ class Observer:
         for path, before in self._named.copy().items():
             status = None if path in recorded else stat_of(path)
             is_used = path in self._expanded or not (self._is_observable or path in self._library_paths)
-            if status and stat.S_ISREG(status.st_mode):
+            if is_used and path not in self._expanded and (before or os.path.splitext(path)[1]) and "*" not in path:
+                listed.add(_relatives_of(path))
+                self._relative.update([_relatives_of(path)] if path in self._relative else [])
+
+            if status and path in _logs and not is_used:
+                files.append((APPENDED, path, tail_of(path, status.st_size)))
+            elif status and stat.S_ISREG(status.st_mode):
                 files.append((NAMED if stamp_of(before) == stamp_of(status) else WRITTEN, path, stamp_of(status)))
             elif (status and stat.S_ISDIR(status.st_mode) and is_used) or "*" in path:
                 listed.add(path)
@@ -238,16 +266,22 @@ class Observer:
 
         shared = shared_files(self._directory)
         files += [shared.listing(path, self._entry.partition(".")[0], self._reach.sources) for path in listed]
-        for file in files if self._reach.keeps_state else ():
-            if file[0] == NAMED or file[1] in listed:
-                self._keep(*file)
+        for use, path, stamp in files:
+            if use in (NAMED, LISTING) and (path in self._kept or not (self._is_observable or path in self._library_paths)):
+                keep((use, path, stamp))
 
         if any(path in self._relative for _, path, _ in files):
             files.append((RELATIVE, os.getcwd(), None))
-        if self._reach.keeps_state:
+        if self._reach.keepers:
             forget(path for use, path, _ in files if use == WRITTEN)
             files.append(shared.kept())
         return files and with_sent_code(files)
+
+
+def _relatives_of(path: str) -> str:
+    """Return a pattern for the files whose names a program may derive from a path, such as day1.nc and day1.csv.gz from day1.csv."""
+    directory, name = os.path.split(path)
+    return glob.escape(os.path.join(directory, name.partition(".")[0] or name)) + "[._-]*"
 
 
 def _after_use(use: str, path: str, before: Any) -> File | None:
@@ -271,6 +305,7 @@ class _Reported:
 
     def __init__(self, function: Any, event: str) -> None:
         functools.update_wrapper(self, function)
+        self.__module__ = "os"  # where pickle finds it
         self._function = function
         self._event = event
 
@@ -279,16 +314,28 @@ class _Reported:
             _audit(self._event, arguments, 2)
         return self._function(*arguments, **keywords)
 
-    def __reduce__(self) -> tuple[Any, ...]:
-        return getattr, (os.path if self._event == "expand" else os, self._function.__name__)
+    def __reduce__(self) -> str:
+        return str(self._function.__name__)
+
+
+def _expanduser(path: Any, *, reported: Any = None) -> Any:
+    return reported(path)
 
 
 @functools.cache
 def _install_hooks() -> None:
     sys.addaudithook(_audit)
-    for (module, name), event in _UNAUDITED.items():
-        original = getattr(module, name)
-        setattr(module, name, reported := _Reported(original, event))
+
+    # With new code instead of a new function, it also reports to those who have already imported it.
+    expanduser: Any = os.path.expanduser
+    copy = FunctionType(expanduser.__code__, expanduser.__globals__)
+    copy.__kwdefaults__ = expanduser.__kwdefaults__
+    expanduser.__kwdefaults__ = {"reported": _Reported(copy, "expand")}
+    expanduser.__code__ = _expanduser.__code__
+
+    for name in ("access", "lstat", "stat"):
+        original = getattr(os, name)
+        setattr(os, name, reported := _Reported(original, "test"))
         for functions in (os.supports_dir_fd, os.supports_effective_ids, os.supports_fd, os.supports_follow_symlinks):
             functions.update([reported] if original in functions else [])
     if accessor := getattr(pathlib, "_NormalAccessor", None):  # Python 3.10 has its own reference

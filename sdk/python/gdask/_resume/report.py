@@ -27,6 +27,7 @@ _REASONS = {
     validity.CODE_CHANGED: "code or global variable changed",
     validity.FILE_CHANGED: "file changed",
     validity.FILE_DELETED: "file deleted",
+    validity.CACHE_CHANGED: "a file has changed that a cache or global variable of the task may have held",
 }
 
 

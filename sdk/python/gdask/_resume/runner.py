@@ -132,7 +132,7 @@ def _unknown_classes(inputs: list[Any], calls_methods: bool) -> list[tuple[str, 
 
     unknown: list[Any] = [cls for cls in classes if not is_known_class(cls)]
     unknown += [function for function in functions if not is_known(str(function.__module__), function.__qualname__)]
-    return [(str(value.__module__), value.__qualname__) for value in unknown]
+    return [(str(value.__module__).replace("__mp_main__", "__main__"), value.__qualname__) for value in unknown]
 
 
 def _other_version(modules: tuple[tuple[str, str], ...]) -> str:

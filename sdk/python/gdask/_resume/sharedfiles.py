@@ -13,15 +13,15 @@ from collections.abc import Container, Iterable
 from gdask._resume.entries import WORKER_LOG, append_lines, encode_line
 from gdask._resume.stamps import KEPT, LISTING, READ, SENT, File, files_in, stamp_of, stat_of
 
-# What code with a cache or other state has read in this process, in any run.
-_kept: dict[str, File] = {}  # the latest read of each path
+# What code with a cache or other state has read in this process, in any run. Only the first read of a path counts, since
+# reading a changed file again does not show that every cache has dropped the earlier content.
+_kept: dict[str, File] = {}
 _history: list[File] = []
 
 
 def keep(file: File) -> None:
     """Note that later tasks may use what a task has read."""
-    if _kept.get(file[1]) != file:
-        _kept[file[1]] = file
+    if _kept.setdefault(file[1], file) is file:
         _history.append(file)
 
 

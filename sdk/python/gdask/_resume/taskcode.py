@@ -5,19 +5,22 @@ from __future__ import annotations
 import ast
 import dis
 import functools
+import inspect
 import os
 import re
 import sys
 import types
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any, NamedTuple
 
 from gdask._code import definitions, references
 from gdask._code.nameuses import Uses, uses_in
 from gdask._code.references import Definition
-from gdask._resume.digests import CACHE, CODE, FILE_NAME, OPAQUE, PATH, WORD, Digester, Mention, digest_of
+from gdask._resume.digests import CACHE, CODE, FILE_NAME, INSTANCE, OPAQUE, PATH, WORD, Digester, Mention, digest_of
 from gdask._resume.known import UNOBSERVABLE_WORDS, is_observable
+from gdask._resume.observer import ANY_FUNCTION
 from gdask_compat import importstatements
 
 _HOLE = "*"  # the part of a path that is known only when the task runs
@@ -38,7 +41,8 @@ class Code(NamedTuple):
     patterns: tuple[str, ...]
     sources: frozenset[str]
     is_observable: bool
-    keeps_state: bool
+    keepers: frozenset[str]
+    keeping_methods: frozenset[str]  # these assign attributes, so they are keepers if a task has an object from before it
 
 
 @dataclass
@@ -50,9 +54,12 @@ class _Facts:
     uncomparable: str = ""
     paths: set[str] = field(default_factory=set)  # with holes or without
     sources: set[str] = field(default_factory=set)
-    uses: Uses = field(default_factory=Uses)
     is_observable: bool = True
-    keeps_state: bool = False
+    has_instance: bool = False
+    keepers: set[str] = field(default_factory=set)  # those that are known without the other definitions
+    keeping_methods: set[str] = field(default_factory=set)
+    uses: Uses = field(default_factory=Uses)
+    keeper: str = ""  # what counts as a keeper if `uses` changes something that lasts
 
 
 class CodeIndex:
@@ -78,6 +85,7 @@ class CodeIndex:
         paths = {path for each in facts for path in each.paths}
         script = getattr(sys.modules.get("__main__"), "__file__", None) or ""  # a warning reads it for its line
         sources = {path for each in facts for path in each.sources} | {script}
+        keepers, methods = _keepers(list(facts))
         return Code(
             id=digest_of(ascii(listed).encode()).hex()[:16],
             definitions=listed,
@@ -87,7 +95,8 @@ class CodeIndex:
             patterns=tuple(path for path in paths if _HOLE in path),
             sources=frozenset(resolve(path) for path in sources if path for resolve in (os.path.abspath, os.path.realpath)),
             is_observable=all(each.is_observable for each in facts),
-            keeps_state=any(each.keeps_state for each in facts) or _changes_lasting_objects([each.uses for each in facts]),
+            keepers=frozenset(keepers | methods if any(each.has_instance for each in facts) else keepers),
+            keeping_methods=frozenset(methods),
         )
 
     def _describe(self, definition: Definition) -> _Facts:
@@ -106,19 +115,18 @@ class CodeIndex:
 
         facts.referenced = _in_order({*used, *(subject for kind, subject in mentions if kind == CODE)})
         facts.paths = {subject for kind, subject in mentions if kind in (PATH, WORD)}
-        facts.keeps_state = Mention(CACHE, None) in mentions
+        facts.keepers = {subject for kind, subject in mentions if kind == CACHE}
+        facts.has_instance = Mention(INSTANCE, None) in mentions
         facts.is_observable = all(is_observable(other.module) for other in facts.referenced if other.label.startswith(references.PACKAGE))
 
         subject = definition.subject
         if isinstance(subject, types.FunctionType) and references.is_project(str(subject.__globals__.get("__name__"))):
             _read_function(facts, subject)
         elif isinstance(subject, type):
-            facts.keeps_state |= any(isinstance(member, functools.cached_property) for member in vars(subject).values())
-        elif isinstance(subject, str):  # a module, which may do anything when a task imports it
-            facts.is_observable = False
+            facts.keeping_methods = {name for name, member in vars(subject).items() if isinstance(member, functools.cached_property)}
+        elif isinstance(subject, str):
             for file in references.files_of(subject):
-                facts.sources.add(str(file))
-                facts.paths.update(_paths_in(importstatements.parse(file.read_bytes()), {"__file__": str(file)}))
+                _read_module(facts, file)
         return facts
 
 
@@ -142,17 +150,42 @@ def _read_function(facts: _Facts, function: types.FunctionType) -> None:
     if function.__name__ in ("__init__", "__post_init__"):
         facts.uses.name_self(":")
 
-    steps = (step for code in parts for step in dis.get_instructions(code))
-    assigns_nonlocal = any(step.opname == "STORE_DEREF" and step.argval in function.__code__.co_freevars for step in steps)
+    # A function with parameters may keep what its callers have read.
+    code = function.__code__
+    parameters = inspect.signature(function, follow_wrapped=False).parameters
+    facts.keeper = code.co_name if {"self", "cls"}.issuperset(parameters) else ANY_FUNCTION
+
+    steps = (step for part in parts for step in dis.get_instructions(part))
+    assigns_nonlocal = any(step.opname == "STORE_DEREF" and step.argval in code.co_freevars for step in steps)
     defaults = *(function.__defaults__ or ()), *(function.__kwdefaults__ or {}).values()
-    facts.keeps_state |= not nodes or assigns_nonlocal or any(type(value) in (dict, list, set) for value in defaults)
+    is_unreadable = not nodes and not code.co_name.startswith(("__", "<lambda>"))  # those of dataclasses and named tuples are generated
+    if is_unreadable or assigns_nonlocal or any(type(value) in (dict, list, set) for value in defaults):
+        facts.keepers.add(facts.keeper)
 
 
-def _changes_lasting_objects(all_uses: list[Uses]) -> bool:
-    """Return whether some functions assign or change anything but their local variables, whose words have a colon or a leading dot."""
-    merged = Uses(mutates={word for uses in all_uses for word in uses.mutates})
-    changed = merged.changed_through(link for uses in all_uses for link in uses.aliases | uses.parts)
-    return any(":" not in word and not word.startswith(".") for word in changed.union(*(uses.assigns for uses in all_uses)))
+def _read_module(facts: _Facts, file: Path) -> None:
+    """Add a file of a module that counts as a whole. This process may not have imported it."""
+    source = file.read_bytes()
+    imported = (name.partition(".")[0] for name in importstatements.imports_in(source))
+    facts.sources.add(str(file))
+    facts.paths.update(_paths_in(importstatements.parse(source), {"__file__": str(file)}))
+    facts.keepers.add(ANY_FUNCTION)
+    facts.is_observable &= file.suffix == ".py" and UNOBSERVABLE_WORDS.isdisjoint(re.findall(r"\w+", source.decode("latin-1")))
+    facts.is_observable &= all(not name or references.is_project(name) or is_observable(name) for name in imported)
+
+
+def _keepers(all_facts: list[_Facts]) -> tuple[set[str], set[str]]:
+    """Return the functions that change something other than their local variables, and those that change only their own object."""
+    keepers = {name for facts in all_facts for name in facts.keepers}
+    methods = {name for facts in all_facts for name in facts.keeping_methods}
+    links = {link for facts in all_facts for link in facts.uses.aliases | facts.uses.parts}
+    links |= {(f"{name}:return", name) for name in keepers}
+    for facts in (facts for facts in all_facts if facts.uses.mutates or facts.uses.assigns):
+        words = facts.uses.changed_through(links) | facts.uses.assigns
+        lasting = {word for word in words if ":" not in word and not word.startswith(".")}  # see nameuses.Uses
+        if lasting:
+            (methods if all(word.startswith("self.") for word in lasting) else keepers).add(facts.keeper)
+    return keepers, methods
 
 
 def _paths_in(tree: ast.AST, scope: dict[str, Any]) -> Iterator[str]:

@@ -41,6 +41,7 @@ MOVED = "moved"
 CODE_CHANGED = "code"
 FILE_CHANGED = "file"
 FILE_DELETED = "deleted"
+CACHE_CHANGED = "cached"
 
 
 class Outputs:
@@ -166,10 +167,11 @@ class Checker:
 
         if use == stamps.KEPT:
             changes = self._scope_changes(path, "", entry.directory, computation.submitted_at)
-            changed = next((changed for start, end, changed in changes if start < stamp <= end), None)
-            if stamp > len(self._store.scopes[path]):
-                return Problem(LOST)
-        elif use == stamps.UPDATED:
+            if changes and changes[0][0] < stamp:
+                return Problem(CACHE_CHANGED, (changes[0][1],))
+            return Problem(LOST) if stamp > len(self._store.scopes[path]) else None
+
+        if use == stamps.UPDATED:
             changed = None if entry.id in self._standing[path] else path
         elif use == stamps.NAMED and self._outputs.is_no_input(path, entry.directory, computation.submitted_at, is_log=True):
             changed = None
@@ -185,27 +187,21 @@ class Checker:
         if use == stamps.SENT:
             return None if stamp == self._environment else "the files that are sent to the workers"
         if use == stamps.LISTING:
-            return next((changed for _, _, changed in self._scope_changes(stamp, path, run, submitted_at)), None) if stamp else path
+            return next((changed for _, changed in self._scope_changes(stamp, path, run, submitted_at)), None) if stamp else path
         return None if self._current_stamp(use, path, stamp[0] if use == stamps.APPENDED and stamp else 0) == stamp else path
 
-    def _find_scope_changes(self, scope: str, pattern: str, run: str, submitted_at: float) -> list[tuple[int, float, str]]:
-        """Return each changed file of a scope, after its position and that of its next record. A listing has a `pattern`."""
+    def _find_scope_changes(self, scope: str, pattern: str, run: str, submitted_at: float) -> list[tuple[int, str]]:
+        """Return the position and path of each changed file of a scope. A listing has a `pattern`."""
         files = self._store.scopes[scope]
         if files and max(files) >= len(files):
-            return [(-1, math.inf, self._store.root)]
+            return [(-1, self._store.root)]
 
-        changes: list[tuple[int, float, str]] = []
-        following: dict[str, int] = {}
-        for position in reversed(range(len(files))):
-            use, path, stamp = files[position]
-            if stamp is not True and (changed := self._change(use, path, stamp, run, submitted_at)):
-                changes.append((position, following.get(path, math.inf), changed))
-            following[path] = position
-
+        stamped = (item for item in sorted(files.items()) if item[1][2] is not True)
+        changes = [(position, path) for position, file in stamped if (path := self._change(*file, run, submitted_at))]
         if pattern:
             present = stamps.files_in(pattern, self._store.root)
-            changes += [(0, math.inf, path) for path in ([pattern] if present is None else sorted(present - following.keys()))]
-        return [change for change in changes if not self._outputs.is_no_input(change[2], run, submitted_at)]
+            changes += [(0, path) for path in ([pattern] if present is None else sorted(present - {file[1] for file in files.values()}))]
+        return [change for change in changes if not self._outputs.is_no_input(change[1], run, submitted_at)]
 
 
 def _lists_all_files(entry: Entry, call: Call) -> bool:
@@ -213,7 +209,7 @@ def _lists_all_files(entry: Entry, call: Call) -> bool:
     recorded = [path for use, path, _ in entry.files if use != stamps.RELATIVE]
     reach = Reach(*call.reach)
     named = [os.path.expanduser(path) for path in (*reach.paths, *reach.patterns)]
-    if any(use == "tree" for use, _, _ in entry.files) or reach.keeps_state or any(map(os.path.isdir, named)):
+    if any(use == "tree" for use, _, _ in entry.files) or reach.keepers or any(map(os.path.isdir, named)):
         return False
     return all(fnmatch.filter(recorded, "*" + os.path.normpath(path)) for path in named if FILE_NAME.fullmatch(path))
 

@@ -10,6 +10,7 @@ from contextlib import contextmanager
 import cloudpickle
 
 from gdask._adapter.graphs import Graph, cull
+from gdask._adapter.resuming import Setups
 from gdask._resume.declared import Declared
 from gdask._resume.entries import MODULE_PREFIX
 from gdask._resume.job import Job
@@ -23,7 +24,7 @@ class Client:
     asynchronous = False
     status = "running"
     futures = {}
-    _gdask = types.SimpleNamespace(code=types.SimpleNamespace(environment=""))
+    _gdask = types.SimpleNamespace(code=types.SimpleNamespace(environment=""), submissions=types.SimpleNamespace(setups=Setups()))
 
     def subscribe_topic(self, topic, handler):
         pass

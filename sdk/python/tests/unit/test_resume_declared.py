@@ -16,7 +16,7 @@ import time
 import uuid
 from pathlib import Path
 
-import dask
+import dask.bag
 import fsspec
 import numpy as np
 import pandas as pd
@@ -26,6 +26,7 @@ from dask.utils import M, apply
 
 import gdask
 from gdask._adapter import resuming
+from gdask._adapter.graphs import materialize
 from gdask._resume.declared import Declared
 from gdask._resume.names import Names
 from resuming import define, running
@@ -166,6 +167,18 @@ def test_record_that_dask_rebuilds_is_an_argument():
     assert Declared([clean], {}).missing(call.steps) == ()
 
 
+def test_object_that_a_bag_repeats_is_an_argument():
+    bag = dask.bag.range(2, npartitions=1).map(clean, Model(), other=Rule)
+    keys = bag.__dask_keys__()
+    calls = Names(materialize(dask.base.collections_to_expr([bag]).optimize(), keys, None).nodes, keys).calls.values()
+    assert {name for call in calls for _, name in Declared([clean], {}).missing(call.steps)} == {"Rule"}
+
+
+def test_accessor_is_not_a_known_step(monkeypatch):
+    monkeypatch.setattr(pd.Series, "model", pd.core.accessor.Accessor("model", Model), raising=False)
+    assert missing(Task("a", getattr, None, "model")) == missing(Task("a", M.model, None)) == ["Model"]
+
+
 def test_known_step_that_reaches_the_network_runs_again(monkeypatch):
     def connect(_):
         with socket.create_server(("127.0.0.1", 0)) as server, socket.create_connection(server.getsockname()):
@@ -237,8 +250,7 @@ def test_suggested_line_works_at_the_with_statement(monkeypatch):
     for scope in {"clean": clean, "local": local, "pipeline": steps, "os": os}, {}:
         for task in tasks:
             names = Declared([], {}).missing(Names({"a": task}, ["a"]).calls["a"].steps)
-            line, _, imports = Declared([], scope).line_with(names).rstrip(")").partition(" (after ")
-            exec(f"{imports}\n{line}", variables := dict(scope))
+            exec(Declared([], scope).line_with(names).replace("\n  ", "\n"), variables := dict(scope))
             assert names and missing(task, *variables["reuse"]) == []
     assert Declared([query], {"query": query, "pipeline": steps}).line_with([("steps", "load")]) == "reuse=[query, pipeline.load]"
 

@@ -1,8 +1,11 @@
 """Repair a project as people do. With or without `reuse`, a resume equals a clean run, and with it, only affected tasks run."""
 
+import copy
 import importlib
 import linecache
+import logging
 import os
+import pickle
 import shutil
 import sqlite3
 import sys
@@ -17,6 +20,7 @@ import pyarrow.parquet as pq
 import pytest
 from dask._task_spec import Task
 
+from gdask._adapter.resuming import Setups
 from gdask._resume import shipping
 from resuming import running, shipped
 
@@ -58,6 +62,8 @@ CACHES = {
     "getter": "SEEN = []\ndef seen(): return SEEN\ndef rate():\n found = seen()\n if not found: found.append(load())\n return found[0]",
     "attribute": "class Lazy:\n value = 0\n def get(self):\n  self.value = self.value or load()\n  return self.value\n"
     "LAZY = Lazy()\ndef rate(): return LAZY.get()",
+    "setter": "SEEN = {}\ndef put(value): SEEN[0] = value\ndef rate():\n if not SEEN: put(load())\n return SEEN[0]",
+    "result of a cache": "@functools.cache\ndef seen(): return {}\ndef rate():\n if not seen(): seen()[0] = load()\n return seen()[0]",
     "closure": "def once(f):\n value = 0\n def get():\n  nonlocal value\n  value = value or f()\n  return value\n return get\n"
     "cached = once(lambda: load())\ndef rate(): return cached()",
 }
@@ -103,6 +109,14 @@ CASES = {
         {"out/keep": 0}, dict.fromkeys(days("out/{}.txt")),
     ),
     "program": Case('def step(day): return os.popen(f"cat day{day}").read()', days("day{}"), {"day2": 20}, [2]),
+    "module of a program": Case(
+        'def step(day): return subprocess.check_output([sys.executable, "-BS", "-m", "tool"])',
+        {"tool.py": "print(1)"}, {"tool.py": "print(20)"},
+    ),
+    "path that is derived from another": Case(
+        'def step(day): return pa.OSFile(str(Path("raw/1.json").with_suffix(".x" + "yz"[day - day]))).read()',
+        {"raw/1.json": 1, "raw/1.xy": 1}, {"raw/1.xy": 20},
+    ),
     "manifest": Case(
         'def step(day): return open("data/_meta").read(), pq.read_table("data")["n"].to_pylist()',
         {"data/_meta": 1, "data/a.parquet": 1}, {"data/a.parquet": 20},
@@ -129,7 +143,32 @@ CASES = {
         {"shop/rules.py": "def price(): return 1"}, {"shop/rules.py": "def price(): return 1\ndef other(): pass"}, [],
     ),
     **{f"cache: {name}": Case(source + CACHED_STEP, {"rate": 1, **days("day{}.txt")}, {"rate": 20}) for name, source in CACHES.items()},
-    "later file of a task with a cache": Case(CACHES["functools"] + CACHED_STEP, {"rate": 1, **days("day{}.txt")}, {"day3.txt": 30}, [3]),
+    **{
+        f"own file beside a cache: {name}": Case(CACHES[name] + CACHED_STEP, {"rate": 1, **days("day{}.txt")}, {"day1.txt": 10}, [1])
+        for name in ("functools", "global", "attribute")
+    },
+    "earlier and later file of a task with a counter": Case(
+        'COUNTS = {}\ndef step(day):\n COUNTS[day] = 1\n return open(f"day{day}.txt").read()', days("day{}.txt"), {"day2.txt": 20}, [2, 3]
+    ),
+    "cached directory": Case(
+        '@functools.cache\ndef rates(): return pd.read_parquet("SETAR".lower()[::-1])\ndef step(day): return rates().n.sum()',
+        {"rates/a.parquet": 1}, {"rates/b.parquet": 20},
+    ),
+    "objects of one task": Case(
+        "import collections, dataclasses\nPair = collections.namedtuple('Pair', 'a')\n@dataclasses.dataclass\nclass Parser:\n day: int\n"
+        ' def parse(self, name):\n  self.text = open(name).read()\n  return self.text\n'
+        'def step(day): return Pair(Parser(day).parse(f"day{day}.txt")).a',
+        days("day{}.txt"), {"day1.txt": 10}, [1],
+    ),
+    "module that a task imports": Case(
+        "def step(day):\n import shop_reader\n return shop_reader.read(day)",
+        {"shop_reader.py": 'def read(day): return open(f"raw/{day}.txt").read()', **days("raw/{}.txt")}, {"raw/3.txt": 30}, [3],
+    ),
+    "module with an unseen reader": Case(
+        "def step(day):\n import shop_reader\n return shop_reader.read(day)",
+        {"shop_reader.py": 'import pyarrow\ndef read(day): return pyarrow.OSFile(f"raw/{day}.txt").read()', **days("raw/{}.txt")},
+        {"raw/3.txt": 30},
+    ),
 }  # fmt: skip
 if sys.version_info >= (3, 15):
     CASES["lazy import"] = Case(
@@ -149,7 +188,7 @@ def in_project(tmp_path, monkeypatch):
 
 
 def forget_project():
-    for name in [name for name in sys.modules if name.partition(".")[0] == "shop"]:
+    for name in [name for name in sys.modules if name.startswith("shop")]:
         del sys.modules[name]
     importlib.invalidate_caches()
     linecache.clearcache()
@@ -210,6 +249,30 @@ def test_resume_equals_clean_run(name, declares):
     assert computed == (case.repeated if declares else DAYS)
 
 
+def test_log_that_stays_open_may_grow():
+    load("""
+import logging
+def step(day):
+    if not (log := logging.getLogger("shop")).handlers:
+        log.addHandler(logging.FileHandler("job.log"))
+    log.error(day)
+""")
+    try:
+        attempt(separately=True)
+        assert attempt(separately=True)[1] == []
+    finally:
+        logging.getLogger("shop").handlers.pop().close()
+
+
+def test_wrapped_functions_can_be_pickled_and_inspected():
+    expanduser = os.path.expanduser
+    load("def step(day): pass")
+    attempt()
+    functions = [os.stat, os.access, expanduser]
+    assert pickle.loads(pickle.dumps(functions)) == copy.deepcopy(functions) == functions
+    assert os.stat in os.supports_follow_symlinks
+
+
 def test_cache_from_an_earlier_run_counts_on_the_same_worker():
     write("rate", 1)
     for day in DAYS:
@@ -218,10 +281,23 @@ def test_cache_from_an_earlier_run_counts_on_the_same_worker():
     for day in 1, 2:
         with running(Path(f"progress{day}").absolute(), reuse=[step], same_worker=day == 2) as run:
             run.compute([Task(day, step, day)], [day])
+        write("rate", 20)
 
-    write("rate", 20)
     os.rename("progress2", "progress")
     assert attempt(days=[2]) == ([40], [2])
+
+
+def test_file_that_a_setup_function_names_counts(monkeypatch):
+    monkeypatch.setattr("resuming.Client._gdask.submissions.setups", setups := Setups())
+    setups.add(lambda: open("rate.txt"), ["model.bin"])
+    load("def step(day): pass")
+    write("rate.txt", 1)
+    write("model.bin", 1)
+    attempt()
+    for name in "rate.txt", "model.bin":
+        assert attempt()[1] == []
+        write(name, 20)
+        assert attempt()[1] == DAYS
 
 
 def test_file_that_a_killed_peer_was_writing_is_no_input():

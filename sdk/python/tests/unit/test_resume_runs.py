@@ -242,7 +242,7 @@ def test_log_may_grow_but_not_lose_lines():
     nodes = [Task("a", append, "a"), Task("b", append, "b"), Task("c", len, "job.log")]
     assert repeated(nodes, lambda: append("more")) == []
     Path("job.log").write_text("a\nother lines\n")
-    assert attempt(nodes).computed == ["b"]
+    assert attempt(nodes).computed == ["b", "c"]
 
 
 def test_values_behind_frontier_are_dropped():
