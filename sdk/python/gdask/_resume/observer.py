@@ -1,12 +1,10 @@
-"""Observe the files and services that a task uses. This module also runs on workers; see shipping.py.
+"""Record the files and services that a task uses. This module also runs on workers; see shipping.py.
 
-An audit hook sees what Python code opens. Libraries such as PyArrow open files in compiled code, but first expand "~" in
-their paths. For any other code, everything that the task has the name of counts.
+hooks.py sees the files of Python code and of some libraries. For any other code, everything that the task has the name of counts.
 """
 
 from __future__ import annotations
 
-import functools
 import glob
 import importlib.util
 import os
@@ -18,14 +16,10 @@ import sys
 import threading
 import traceback
 from collections.abc import Iterable
-from contextlib import suppress
-from contextvars import ContextVar
-from types import FrameType, FunctionType
 from typing import Any, NamedTuple
 
-from distributed.utils import thread_state  # type: ignore[attr-defined]
-
 from gdask._resume.entries import WORKER_LOG, append_lines, encode_line
+from gdask._resume.hooks import EXTERNAL_EVENTS, LIST_EVENTS, PROGRAM_EVENTS, Listener
 from gdask._resume.known import STANDARD_LIBRARY
 from gdask._resume.sharedfiles import forget, keep, shared_files, with_sent_code
 from gdask._resume.stamps import (
@@ -49,20 +43,9 @@ URL = re.compile(r"(?!file:)[a-z][a-z0-9+]{1,20}(?:://|::)")
 ANY_FUNCTION = "*"
 
 _PATHS = (str, bytes, pathlib.PurePath)
-_PROGRAMS = ("subprocess.Popen", "os.system", "os.posix_spawn", "os.fork")
-_EXTERNAL = {"socket.connect": "the network", "sqlite3.connect": "a database", **dict.fromkeys(_PROGRAMS, "another program")}
-_LISTS = ("os.listdir", "os.scandir")
-_THREAD_EVENTS = ("_thread.start_new_thread", "_thread.start_joinable_thread")
-_EVENTS = frozenset(
-    ["open", "os.rename", "os.link", "os.symlink", "os.mkdir", "os.remove", "pickle.find_class", "test", "expand", *_LISTS]
-).union(_THREAD_EVENTS, _EXTERNAL)
 _SYSTEM = ("/proc/", "/sys/", "/dev/fd/", STANDARD_LIBRARY)
 _INSTALLED = re.compile(r"(?:site|dist)-packages|/gdask_[a-z]+/\w+\.py$")  # a worker may have unpacked its own code anywhere
-_WORKER = re.compile(r"distributed|zict|gdask(_tasks|_worker|_program|_compat|-.*)?")  # the packages of the worker itself
-_MODULE_SEARCHES = ("_frozen_importlib_external", "importlib._bootstrap_external", "importlib.metadata")
 
-_current: ContextVar[Observer | None] = ContextVar("gdask_observer", default=None)  # asyncio passes it on to other threads
-_running: set[Observer] = set()
 _logs: set[str] = set()  # the files that tasks have opened for appending, and may have left open
 
 
@@ -79,7 +62,7 @@ class Reach(NamedTuple):
     calls_methods: bool  # whether it calls methods of its inputs by name
 
 
-class Observer:
+class Observer(Listener):
     """A context manager that notes what one execution of a task uses."""
 
     def __init__(self, directory: str, entry: str, reach: Reach, inputs: Iterable[Any]) -> None:
@@ -100,15 +83,6 @@ class Observer:
             self._library_paths.difference_update(self.add_names(reach.paths))
         for value in inputs:
             self.add_value(value)
-
-    def __enter__(self) -> None:
-        _install_hooks()
-        self._token = _current.set(self)
-        _running.add(self)
-
-    def __exit__(self, *_: object) -> None:
-        _running.discard(self)
-        _current.reset(self._token)
 
     def add_value(self, value: Any) -> None:
         """Note the paths in an input or a result."""
@@ -154,12 +128,12 @@ class Observer:
 
     def handle(self, event: str, arguments: tuple[Any, ...]) -> None:
         """Note an audit event."""
-        if event in _EXTERNAL:
-            self.external.add(_EXTERNAL[event])
+        if event in EXTERNAL_EVENTS:
+            self.external.add(EXTERNAL_EVENTS[event])
 
         if event == "open":
             self._open(arguments[0], arguments[2])
-        elif event in _LISTS:
+        elif event in LIST_EVENTS:
             self._note(self._resolve(arguments[0] or os.curdir), READ)
         elif event == "test" and (path := self._resolve(arguments[0])):
             self._note(path, CREATED if os.path.isdir(path) else READ)
@@ -176,10 +150,8 @@ class Observer:
         elif event == "sqlite3.connect" and (path := self._resolve(re.sub(r"^file:(//)?|\?.*", "", os.fsdecode(arguments[0])))):
             self._note(path, UPDATED)
             self._note(f"{path}-wal", UPDATED)
-        elif event in _PROGRAMS:
+        elif event in PROGRAM_EVENTS:
             self._run(arguments[1 if event != "os.system" else 0] if arguments else ())
-        elif event in _THREAD_EVENTS:
-            vars(arguments[0].__self__)["gdask_observer"] = self
 
     def _run(self, command: Any) -> None:
         self._is_observable = False
@@ -251,7 +223,7 @@ class Observer:
         for path, before in self._named.copy().items():
             status = None if path in recorded else stat_of(path)
             is_used = path in self._expanded or not (self._is_observable or path in self._library_paths)
-            if is_used and path not in self._expanded and (before or os.path.splitext(path)[1]) and "*" not in path:
+            if is_used and path not in self._expanded and not os.path.isdir(path) and "*" not in path:
                 listed.add(_relatives_of(path))
                 self._relative.update([_relatives_of(path)] if path in self._relative else [])
 
@@ -298,77 +270,3 @@ def _after_use(use: str, path: str, before: Any) -> File | None:
     if status and (is_file or is_directory):
         return use, path, tail_of(path, status.st_size) if use == APPENDED else stamp_of(status)
     return None
-
-
-class _Reported:
-    """Stands in for a function that takes a path and has no audit event."""
-
-    def __init__(self, function: Any, event: str) -> None:
-        functools.update_wrapper(self, function)
-        self.__module__ = "os"  # where pickle finds it
-        self._function = function
-        self._event = event
-
-    def __call__(self, *arguments: Any, **keywords: Any) -> Any:
-        if _running and arguments and keywords.get("dir_fd") is None:
-            _audit(self._event, arguments, 2)
-        return self._function(*arguments, **keywords)
-
-    def __reduce__(self) -> str:
-        return str(self._function.__name__)
-
-
-def _expanduser(path: Any, *, reported: Any = None) -> Any:
-    return reported(path)
-
-
-@functools.cache
-def _install_hooks() -> None:
-    sys.addaudithook(_audit)
-
-    # With new code instead of a new function, it also reports to those who have already imported it.
-    expanduser: Any = os.path.expanduser
-    copy = FunctionType(expanduser.__code__, expanduser.__globals__)
-    copy.__kwdefaults__ = expanduser.__kwdefaults__
-    expanduser.__kwdefaults__ = {"reported": _Reported(copy, "expand")}
-    expanduser.__code__ = _expanduser.__code__
-
-    for name in ("access", "lstat", "stat"):
-        original = getattr(os, name)
-        setattr(os, name, reported := _Reported(original, "test"))
-        for functions in (os.supports_dir_fd, os.supports_effective_ids, os.supports_fd, os.supports_follow_symlinks):
-            functions.update([reported] if original in functions else [])
-    if accessor := getattr(pathlib, "_NormalAccessor", None):  # Python 3.10 has its own reference
-        accessor.stat = os.stat
-
-
-def _audit(event: str, arguments: tuple[Any, ...], depth: int = 1) -> None:
-    if event not in _EVENTS or not _running:
-        return
-
-    observer = _current.get() or vars(threading.current_thread()).get("gdask_observer")
-    if (observer is None and not _may_work_for_task()) or _is_workers_own(sys._getframe(depth), event):
-        return
-
-    # A thread that has outlived its task, as in a pool, may be working for any other.
-    for candidate in [observer] if observer and observer in _running else _running.copy():
-        with suppress(Exception):  # the audited call must not fail because of this hook
-            candidate.handle(event, arguments)
-
-
-def _may_work_for_task() -> bool:
-    """Return whether a task may have started this thread unseen. Python reports new threads only from 3.12 on."""
-    return sys.version_info < (3, 12) and not hasattr(thread_state, "key") and threading.current_thread() is not threading.main_thread()
-
-
-def _is_workers_own(frame: FrameType | None, event: str) -> bool:
-    """Return whether the worker is the caller, as for the files of a shuffle, or Python is searching its path for modules."""
-    while frame:
-        module = str(frame.f_globals.get("__name__"))
-        package = module.partition(".")[0]
-        if _WORKER.fullmatch(package) or (event in _LISTS and module.startswith(_MODULE_SEARCHES)):
-            return True
-        if package not in sys.stdlib_module_names and package != "tornado":
-            return False
-        frame = frame.f_back
-    return False

@@ -16,7 +16,7 @@ from typing import Any
 
 from dask._task_spec import Task
 
-from gdask._resume import entries, known, observer, runner, sharedfiles, stamps
+from gdask._resume import entries, hooks, known, observer, runner, sharedfiles, stamps
 
 # Workers leave frames out of tracebacks and profiles if their file name contains the path of Dask's task module.
 _FILE_NAME = f"<gdask.resumable, around {os.path.join('dask', '_task_spec')}>"
@@ -65,7 +65,7 @@ def _attribute(name: str) -> _Expression:
 @functools.cache
 def _module() -> _Expression:
     """Return the workers' modules as one, without comments."""
-    trees = [ast.parse(inspect.getsource(module)) for module in (entries, known, stamps, sharedfiles, observer, runner)]
+    trees = [ast.parse(inspect.getsource(module)) for module in (entries, known, stamps, sharedfiles, hooks, observer, runner)]
     for node in (node for tree in trees for node in ast.walk(tree)):
         if isinstance(node, (ast.Module, ast.ClassDef, ast.FunctionDef)) and ast.get_docstring(node):
             node.body[0] = ast.Pass()

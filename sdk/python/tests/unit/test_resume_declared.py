@@ -29,6 +29,7 @@ from gdask._adapter import resuming
 from gdask._adapter.graphs import materialize
 from gdask._resume.declared import Declared
 from gdask._resume.names import Names
+from gdask._resume.observer import Reach
 from resuming import define, running
 
 
@@ -175,7 +176,10 @@ def test_object_that_a_bag_repeats_is_an_argument():
 
 
 def test_accessor_is_not_a_known_step(monkeypatch):
-    monkeypatch.setattr(pd.Series, "model", pd.core.accessor.Accessor("model", Model), raising=False)
+    monkeypatch.setattr(pd.Series, "_accessors", set())
+    monkeypatch.setattr(pd.Series, "model", None, raising=False)  # so that it is removed
+    del pd.Series.model
+    pd.api.extensions.register_series_accessor("model")(Model)
     assert missing(Task("a", getattr, None, "model")) == missing(Task("a", M.model, None)) == ["Model"]
 
 
@@ -256,10 +260,17 @@ def test_suggested_line_works_at_the_with_statement(monkeypatch):
 
 
 def test_sample_of_a_run_without_reuse_is_not_combined_with_the_first():
-    nodes = [Task("sample", draw), *(Task(key, str, TaskRef("sample")) for key in "ab"), DataNode("c", 0)]
-    attempt(nodes, outputs=["a", "b", "sample"])
-    attempt(nodes, outputs=["a", "b", "sample"], limit=2)
-    assert len(set(attempt(nodes, [draw], ["a", "b", "sample"]).values)) == 1
+    nodes = [Task("sample", draw), *(Task(key, str, TaskRef("sample")) for key in "ab"), Task("c", str, TaskRef("b"))]
+    outputs = ["a", "c", "sample"]
+    attempt(nodes, outputs=outputs)
+    attempt(nodes, outputs=outputs, limit=2)
+    assert len(set(attempt(nodes, [draw], outputs).values)) == 1
+
+
+def test_method_of_a_shared_object_may_keep_what_it_reads(monkeypatch):
+    steps = define(monkeypatch, "class Lazy:\n def get(self):\n  self.rate = open('rate').read()\ndef step(): Lazy().get()")
+    calls = Names({"a": Task("a", steps.Lazy().get), "b": Task("b", steps.step)}, "ab").calls
+    assert [Reach(*calls[key].reach).keepers for key in "ab"] == [{"get"}, set()]
 
 
 def test_second_plan_of_a_run_repeats_no_undeclared_task():

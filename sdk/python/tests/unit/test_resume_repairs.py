@@ -20,6 +20,7 @@ import pyarrow.parquet as pq
 import pytest
 from dask._task_spec import Task
 
+from gdask._adapter.graphs import Graph
 from gdask._adapter.resuming import Setups
 from gdask._resume import shipping
 from resuming import running, shipped
@@ -27,8 +28,14 @@ from resuming import running, shipped
 DAYS = [1, 2, 3]
 HEADER = """
 import ctypes, functools, importlib.resources, os, pickle, pkgutil, runpy, sqlite3, subprocess, sys, warnings
+from contextlib import closing
 from pathlib import Path
 import pandas as pd, pyarrow as pa, pyarrow.parquet as pq
+
+def unseen(path, mode="r"):
+    flags = os.O_WRONLY | os.O_CREAT if mode == "w" else os.O_RDONLY
+    descriptor = ctypes.CDLL(None).open(os.fsencode(path), flags, 0o600)
+    return open(descriptor, mode + "b")
 """
 
 
@@ -92,20 +99,20 @@ CASES = {
         'def step(day):\n os.makedirs("out", exist_ok=True)\n pq.write_table(pa.table({"n": [day]}), f"out/{day}.parquet")',
         {}, {"out": None},
     ),
-    "unseen reader": Case('def step(day): return pa.OSFile(f"raw/{day}.txt").read()', days("raw/{}.txt"), {"raw/2.txt": 20}),
+    "unseen reader": Case('def step(day): return unseen(f"raw/{day}.txt").read()', days("raw/{}.txt"), {"raw/2.txt": 20}),
     "unseen reader, with format": Case(
-        'def step(day): return pa.OSFile("raw/%02d.txt" % day).read()', days("raw/0{}.txt"), {"raw/02.txt": 20}
+        'def step(day): return unseen("raw/%02d.txt" % day).read()', days("raw/0{}.txt"), {"raw/02.txt": 20}
     ),
     "unseen reader beside the module": Case(
-        'def step(day): return pa.OSFile(str(Path(__file__).parent / "raw" / f"{day}.txt")).read()',
+        'def step(day): return unseen(str(Path(__file__).parent / "raw" / f"{day}.txt")).read()',
         days("shop/raw/{}.txt"), {"shop/raw/2.txt": 20},
     ),
     "unseen reader and seen writer": Case(
-        'def step(day): Path("data", f"{day}.out").write_bytes(pa.OSFile(os.path.join("data", str(day))).read())',
+        'def step(day): Path("data", f"{day}.out").write_bytes(unseen(os.path.join("data", str(day))).read())',
         days("data/{}"), {"data/2.out": None}, [2],
     ),
     "unseen writer": Case(
-        'def step(day):\n with pa.OSFile(f"out/{day}.txt", "w") as file: file.write(b"x")',
+        'def step(day):\n with unseen(f"out/{day}.txt", "w") as file: file.write(b"x")',
         {"out/keep": 0}, dict.fromkeys(days("out/{}.txt")),
     ),
     "program": Case('def step(day): return os.popen(f"cat day{day}").read()', days("day{}"), {"day2": 20}, [2]),
@@ -114,14 +121,17 @@ CASES = {
         {"tool.py": "print(1)"}, {"tool.py": "print(20)"},
     ),
     "path that is derived from another": Case(
-        'def step(day): return pa.OSFile(str(Path("raw/1.json").with_suffix(".x" + "yz"[day - day]))).read()',
+        'def step(day): return unseen(str(Path("raw/1.json").with_suffix(".x" + "yz"[day - day]))).read()',
         {"raw/1.json": 1, "raw/1.xy": 1}, {"raw/1.xy": 20},
+    ),
+    "path without its extension": Case(
+        'STEM = "raw/1"\ndef step(day): return unseen(".".join([STEM, "xy"])).read()', {"raw/1.xy": 1}, {"raw/1.xy": 20}
     ),
     "manifest": Case(
         'def step(day): return open("data/_meta").read(), pq.read_table("data")["n"].to_pylist()',
         {"data/_meta": 1, "data/a.parquet": 1}, {"data/a.parquet": 20},
     ),
-    "tilde": Case('def step(day): return pa.OSFile(os.environ["HOME"] + "~/a.txt"[1:]).read()', {"home/a.txt": 1}, {"home/a.txt": 20}),
+    "tilde": Case('def step(day): return unseen(os.environ["HOME"] + "~/a.txt"[1:]).read()', {"home/a.txt": 1}, {"home/a.txt": 20}),
     "resource": Case('def step(day): return importlib.resources.read_text("shop", "rate")', {"shop/rate": 1}, {"shop/rate": 20}),
     "package data": Case('def step(day): return pkgutil.get_data("shop", "rate")', {"shop/rate": 1}, {"shop/rate": 20}),
     "settings in Python": Case('def step(day): return runpy.run_path("conf.py")["N"]', {"conf.py": "N = 1"}, {"conf.py": "N = 20"}),
@@ -149,6 +159,18 @@ CASES = {
     },
     "earlier and later file of a task with a counter": Case(
         'COUNTS = {}\ndef step(day):\n COUNTS[day] = 1\n return open(f"day{day}.txt").read()', days("day{}.txt"), {"day2.txt": 20}, [2, 3]
+    ),
+    "cache that reads in another thread": Case(
+        "from concurrent.futures import ThreadPoolExecutor\n@functools.cache\ndef rate():\n"
+        " with ThreadPoolExecutor() as pool: return pool.submit(load).result()" + CACHED_STEP,
+        {"rate": 1, **days("day{}.txt")}, {"rate": 20},
+    ),
+    "long list of paths": Case(
+        'PATHS = [f"raw/{n}.txt" for n in range(150)]\ndef step(day): return unseen(PATHS[day]).read()',
+        days("raw/{}.txt"), {"raw/2.txt": 20},
+    ),
+    "directory that has the progress": Case(
+        'def step(day): return unseen(os.path.join(os.path.expanduser("."), "tuni"[::-1])).read()', {"inut": 1}, {"inut": 20}
     ),
     "cached directory": Case(
         '@functools.cache\ndef rates(): return pd.read_parquet("SETAR".lower()[::-1])\ndef step(day): return rates().n.sum()',
@@ -302,7 +324,7 @@ def test_file_that_a_setup_function_names_counts(monkeypatch):
 
 def test_file_that_a_killed_peer_was_writing_is_no_input():
     write("data/in", 1)
-    load('def step(day):\n pa.OSFile("data/in")\n Path("data", str(day)).touch()\n assert day < 3 or os.getenv("FIXED")\n return "data"')
+    load('def step(day):\n unseen("data/in")\n Path("data", str(day)).touch()\n assert day < 3 or os.getenv("FIXED")\n return "data"')
     with pytest.raises(AssertionError):
         attempt()
     assert attempt(days=[1, 2])[1] == []
@@ -310,15 +332,36 @@ def test_file_that_a_killed_peer_was_writing_is_no_input():
 
 def test_output_of_an_earlier_computation_is_an_input():
     write("data/in", 1)
-    load("""
-def step(day):
-    if day == 1:
-        return Path("data", "made").write_text(open("source").read())
-    return [pa.OSFile(os.path.join("data", name)).read() for name in ["MADE".lower()]]
-""")
+    load('def step(day): return unseen(os.path.join("data", "MADE".lower())).read()')
     for text in "old", "newer":
-        write("source", text)
-        assert attempt(days=[1, 2], separately=True)[0][1] == [text.encode()]
+        step = load()
+        with running(Path("progress").absolute(), reuse=[step, write]) as run:
+            run.compute([Task(0, write, "data/made", text)], [0])
+            assert run.compute([Task(1, step, 1)], [1]) == [text.encode()]
+
+
+def test_file_that_appears_during_a_computation_outdates_its_listing():
+    write("data/in", 1)
+    load('def step(day): return day == 2 and unseen(os.path.join("data", "LATE".lower()), "w").close()')
+    attempt()
+    assert 1 in attempt()[1]
+
+
+def test_task_that_ran_twice_depends_on_both_workers_caches():
+    write("rate", 1)
+    write("day1.txt", 1)
+    step = load(CACHES["functools"] + CACHED_STEP)
+    with running(Path("progress").absolute(), reuse=[step]) as run:
+        spec = run.job.rewrite(run.client, Graph({1: Task(1, step, 1)}), [1]).specs[1]
+        step(1)  # fills the cache
+        module = shipped(shipping._module())
+        module.keep(("read", os.path.abspath("rate"), None))  # an earlier state of the file
+        shipped(spec)({})
+
+        module._kept.clear()  # as on another worker
+        module.shared_files.cache_clear()
+        shipped(spec)({})
+    assert attempt(days=[1])[1] == [1]
 
 
 def test_directory_with_too_many_files_is_never_reused(monkeypatch, capsys):
@@ -405,3 +448,12 @@ def test_update_by_another_function_counts_as_a_change(sales):
         wait_for_new_timestamps()
         run.compute([Task(2, execute, "delete from sales")], [2])
     assert attempt(days=[1])[1] == [1]
+
+
+def test_change_in_a_write_ahead_log_is_noticed(sales):
+    load('def step(day):\n with closing(sqlite3.connect("shop.db")) as db: return db.execute("select count(*) from sales").fetchone()[0]')
+    with closing(sqlite3.connect("shop.db", isolation_level=None)) as database:
+        database.executescript("pragma journal_mode = wal; insert into sales values (1)")
+        attempt(days=[1])
+        database.execute("insert into sales values (2)")
+        assert attempt(days=[1]) == ([2], [1])
