@@ -270,7 +270,7 @@ def use_of(value: Any) -> Use:
 
     module = str(getattr(value, "__module__", None) or type(value).__module__)
     name = str(getattr(value, "__qualname__", None) or getattr(value, "__name__", ""))
-    if isinstance(value, types.FunctionType):  # its `__module__` may be that of a wrapped function, or a public alias
+    if isinstance(value, types.FunctionType):  # its `__module__` may come from a wrapped function, or be a public alias
         code = value.__code__
         return Use(module, name, code if code.co_name == "<lambda>" else None, is_known(str(value.__globals__.get("__name__")), name))
 

@@ -158,7 +158,7 @@ def _read_function(facts: _Facts, function: types.FunctionType) -> None:
     steps = (step for part in parts for step in dis.get_instructions(part))
     assigns_nonlocal = any(step.opname == "STORE_DEREF" and step.argval in code.co_freevars for step in steps)
     defaults = *(function.__defaults__ or ()), *(function.__kwdefaults__ or {}).values()
-    is_unreadable = not nodes and not code.co_name.startswith(("__", "<lambda>"))  # those of dataclasses and named tuples are generated
+    is_unreadable = not nodes and not code.co_name.startswith(("__", "<lambda>"))  # a record's generated methods have no source
     if is_unreadable or assigns_nonlocal or any(type(value) in (dict, list, set) for value in defaults):
         facts.keepers.add(facts.keeper)
 
