@@ -5,12 +5,13 @@ from __future__ import annotations
 import functools
 import types
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from typing import Any
 
 from dask.delayed import DelayedLeaf
 
 from gdask._code import references
-from gdask._resume.digests import EXTERNAL, USE, Digester, Mention, Use, use_of
+from gdask._resume.digests import EXTERNAL, USE, Digester, Mention, UnstableError, Use, use_of
 from gdask._resume.known import only_computes
 
 Name = tuple[str, str]  # a module and a qualified name in it, which is empty for the module itself
@@ -69,11 +70,14 @@ class Declared:
 
     def line_with(self, names: Iterable[Name]) -> str:
         """Return the code that declares some more names too, such that it works at the with statement."""
-        present = [next((variable for variable, value in self._scope.items() if value is declared), "...") for declared in self._values]
-        added = [self._expression(*name) for name in sorted(names)]
-        imports = sorted({module for _, module in added if module})
-        line = f"reuse=[{', '.join(dict.fromkeys([*present, *(expression for expression, _ in added)]))}]"
+        expressions = [*map(self._expression_of, self._values), *(self._expression(*name) for name in sorted(names))]
+        imports = sorted({module for _, module in expressions if module})
+        line = f"reuse=[{', '.join(dict.fromkeys(expression for expression, _ in expressions))}]"
         return f"import {', '.join(imports)}\n  {line}" if imports else line
+
+    def _expression_of(self, declared: Any) -> tuple[str, str]:
+        variable = next((variable for variable, value in self._scope.items() if value is declared), "")
+        return (variable, "") if variable else self._expression(*_uses_in(declared)[0][:2])
 
     def _expression(self, module: str, name: str) -> tuple[str, str]:
         """Return an expression that covers a name, and the module that it needs imported, if any."""
@@ -109,7 +113,8 @@ def _uses_in(value: Any) -> list[Use]:
         return [use_of(value)]
 
     digester = Digester(())
-    digester.digest(value)
+    with suppress(UnstableError):  # a task that has it is not stored
+        digester.digest(value)
     unknown = [use for kind, use in digester.mentions if kind == USE and not use.is_known and not use.is_data]
     return unknown or [use_of(value)]
 

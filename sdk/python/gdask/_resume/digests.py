@@ -259,7 +259,7 @@ class Digester:
         module = self.digest(sys.modules.get(getattr(value, "__module__", None) or ""))
         if hasattr(value, "cache_info"):  # its code is the wrapped function, and not the whole module
             self.mentions = {Mention(CACHE, getattr(getattr(inspect.unwrap(value), "__code__", None), "co_name", ANY_FUNCTION))}
-        self.mentions.add(Mention(USE, use_of(value)))
+        self.mentions = {Mention(USE, use_of(value)), *(mention for mention in self.mentions if mention.kind != USE)}
         return [b"global", name.encode(), module, self.digest(getattr(value, "__wrapped__", None))]
 
 

@@ -42,7 +42,7 @@ from gdask._resume.stamps import (
 URL = re.compile(r"(?!file:)[a-z][a-z0-9+]{1,20}(?:://|::)")
 ANY_FUNCTION = "*"
 
-_PATHS = (str, bytes, pathlib.PurePath)
+_PATHS = (str, pathlib.PurePath)  # among values, bytes are data
 _SYSTEM = ("/proc/", "/sys/", "/dev/fd/", STANDARD_LIBRARY)
 _INSTALLED = re.compile(r"(?:site|dist)-packages|/gdask_[a-z]+/\w+\.py$")  # a worker may have unpacked its own code anywhere
 
@@ -114,7 +114,7 @@ class Observer(Listener):
 
             text = text.removeprefix("file://")
             text = os.path.expanduser(text) if text.startswith("~/") else text
-            path = os.path.abspath(text) if text.strip("/~") else ""
+            path = os.path.abspath(text) if text.strip("/~*") and "\0" not in text else ""
             if f"{os.sep}__pycache__" in path:
                 path = importlib.util.source_from_cache(path)
         except Exception:  # from the object's own method, a deleted working directory, or a temporary file of bytecode

@@ -256,7 +256,8 @@ def test_suggested_line_works_at_the_with_statement(monkeypatch):
             names = Declared([], {}).missing(Names({"a": task}, ["a"]).calls["a"].steps)
             exec(Declared([], scope).line_with(names).replace("\n  ", "\n"), variables := dict(scope))
             assert names and missing(task, *variables["reuse"]) == []
-    assert Declared([query], {"query": query, "pipeline": steps}).line_with([("steps", "load")]) == "reuse=[query, pipeline.load]"
+    declared = Declared([query, steps.make], {"query": query, "pipeline": steps})
+    assert declared.line_with([("steps", "load")]) == "reuse=[query, pipeline.make, pipeline.load]"
 
 
 def test_sample_of_a_run_without_reuse_is_not_combined_with_the_first():

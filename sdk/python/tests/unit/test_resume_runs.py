@@ -192,6 +192,12 @@ def test_relative_path_depends_on_working_directory(tmp_path, monkeypatch):
     assert run.computed == ["a"]
 
 
+@pytest.mark.parametrize("value", [b"a\0/*", "a\0/*", "*", "[z-a]*", "**/\udcff*", "a" * 300 + "/*"])
+def test_value_that_resembles_a_pattern_is_reused(value):
+    nodes = [Task("a", part, value, None), Task("b", part, TaskRef("a"), None)]
+    assert repeated(nodes, Path("other").touch) == []
+
+
 def test_column_is_not_a_directory():
     Path("data").mkdir()
     assert repeated([Task(("getitem", 0), len, "data")], Path("data/new").touch) == []
