@@ -21,11 +21,11 @@ from distributed.utils import thread_state  # type: ignore[attr-defined]
 
 PROGRAM_EVENTS = ("subprocess.Popen", "os.system", "os.posix_spawn", "os.fork")
 EXTERNAL_EVENTS = {"socket.connect": "the network", "sqlite3.connect": "a database", **dict.fromkeys(PROGRAM_EVENTS, "another program")}
+DELETE_EVENTS = ("os.remove", "shutil.rmtree")
 LIST_EVENTS = ("os.listdir", "os.scandir")
 _THREAD_EVENTS = ("_thread.start_new_thread", "_thread.start_joinable_thread")
-_EVENTS = frozenset(
-    ["open", "os.rename", "os.link", "os.symlink", "os.mkdir", "os.remove", "pickle.find_class", "test", "expand", *LIST_EVENTS]
-).union(_THREAD_EVENTS, EXTERNAL_EVENTS)
+_EVENTS = frozenset(["open", "os.rename", "os.link", "os.symlink", "os.mkdir", "pickle.find_class", "test", "expand"])
+_EVENTS |= {*DELETE_EVENTS, *EXTERNAL_EVENTS, *LIST_EVENTS, *_THREAD_EVENTS}
 _WORKER = re.compile(r"distributed|zict|gdask(_tasks|_worker|_program|_compat|-.*)?")  # the packages of the worker itself
 _MODULE_SEARCHES = ("_frozen_importlib_external", "importlib._bootstrap_external", "importlib.metadata")
 

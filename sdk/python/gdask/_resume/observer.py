@@ -19,7 +19,7 @@ from collections.abc import Iterable
 from typing import Any, NamedTuple
 
 from gdask._resume.entries import WORKER_LOG, append_lines, encode_line
-from gdask._resume.hooks import EXTERNAL_EVENTS, LIST_EVENTS, PROGRAM_EVENTS, Listener
+from gdask._resume.hooks import DELETE_EVENTS, EXTERNAL_EVENTS, LIST_EVENTS, PROGRAM_EVENTS, Listener
 from gdask._resume.known import STANDARD_LIBRARY
 from gdask._resume.sharedfiles import forget, keep, shared_files, with_sent_code
 from gdask._resume.stamps import (
@@ -76,6 +76,7 @@ class Observer(Listener):
         self._expanded: set[str] = set()  # the named paths that a library was seen to get
         self._relative: set[str] = set()  # the paths that depend on the working directory
         self._kept: set[str] = set()  # the paths that it may have left in memory
+        self._deleted: set[str] = set()
         self._thread = threading.get_ident()
 
         self._library_paths = set(self.add_names(reach.library_paths)) if reach.library_paths else set()
@@ -135,16 +136,18 @@ class Observer(Listener):
             self._open(arguments[0], arguments[2])
         elif event in LIST_EVENTS:
             self._note(self._resolve(arguments[0] or os.curdir), READ)
-        elif event == "test" and (path := self._resolve(arguments[0])):
+        elif event == "test" and (path := self._resolve(arguments[0])) and path not in self._deleted:
             self._note(path, CREATED if os.path.isdir(path) else READ)
         elif event == "expand":
             self._expand(arguments[0])
         elif event in ("os.rename", "os.link", "os.symlink"):
             self._note(self._resolve(arguments[1]), WRITTEN)
         elif event == "os.mkdir":
-            self._note(self._resolve(arguments[0]), CREATED)
-        elif event == "os.remove" and arguments[1] == -1 and (path := self._resolve(arguments[0])):
+            path = self._resolve(arguments[0])
+            self._note(path, WRITTEN if path in self._deleted else CREATED)  # a directory that it has emptied must stay as it left it
+        elif event in DELETE_EVENTS and arguments[1:] in ((), (None,), (-1,)) and (path := self._resolve(arguments[0])):
             self._opened[path] = READ, None  # it must still be missing
+            self._deleted.add(path)
         elif event == "pickle.find_class":  # a model from a file brings its class's code
             self._note(self._resolve(getattr(sys.modules.get(arguments[0]), "__file__", None)), READ)
         elif event == "sqlite3.connect" and (path := self._resolve(re.sub(r"^file:(//)?|\?.*", "", os.fsdecode(arguments[0])))):
@@ -264,7 +267,7 @@ def _after_use(use: str, path: str, before: Any) -> File | None:
     if use == UPDATED and before != stamp_of(status):
         return UPDATED, path, [stamp_of(status), before]
     if use in (READ, UPDATED):
-        return (READ, path, before) if is_file or is_directory or before is None else None
+        return (READ, path, status and before) if is_file or is_directory or not status else None  # one that it has moved must stay away
     if use == CREATED:
         return (CREATED, path, True) if is_directory else None
     if status and (is_file or is_directory):

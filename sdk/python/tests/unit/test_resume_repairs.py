@@ -27,7 +27,7 @@ from resuming import running, shipped
 
 DAYS = [1, 2, 3]
 HEADER = """
-import ctypes, functools, importlib.resources, os, pickle, pkgutil, runpy, sqlite3, subprocess, sys, warnings
+import ctypes, functools, importlib.resources, os, pickle, pkgutil, runpy, shutil, sqlite3, subprocess, sys, warnings
 from contextlib import closing
 from pathlib import Path
 import pandas as pd, pyarrow as pa, pyarrow.parquet as pq
@@ -126,6 +126,13 @@ CASES = {
     ),
     "path without its extension": Case(
         'STEM = "raw/1"\ndef step(day): return unseen(".".join([STEM, "xy"])).read()', {"raw/1.xy": 1}, {"raw/1.xy": 20}
+    ),
+    "directory that each task empties": Case(
+        'def step(day):\n shutil.rmtree(out := f"out{day}", ignore_errors=True)\n os.makedirs(out)\n Path(out, "a").touch()',
+        {"out1/old": 1}, {"out2/stray": 1}, [2],
+    ),
+    "directory that a task deletes": Case(
+        'def step(day): shutil.rmtree(f"out{day}", ignore_errors=True)', {"out1/old": 1}, {"out1/stray": 1}, [1]
     ),
     "manifest": Case(
         'def step(day): return open("data/_meta").read(), pq.read_table("data")["n"].to_pylist()',
@@ -269,6 +276,14 @@ def test_resume_equals_clean_run(name, declares):
 
     assert (values, resumed) == (list(map(load(), DAYS)), outputs())
     assert computed == (case.repeated if declares else DAYS)
+
+
+def test_input_that_a_task_has_moved_counts_when_it_returns():
+    load('def step(day):\n text = open(name := f"day{day}.txt").read()\n os.replace(name, f"done{day}.txt")\n return text')
+    write("day1.txt", 1)
+    assert [attempt(days=[1]) for _ in range(2)] == [(["1"], [1]), (["1"], [])]
+    write("day1.txt", 20)
+    assert attempt(days=[1]) == (["20"], [1])
 
 
 def test_log_that_stays_open_may_grow():
