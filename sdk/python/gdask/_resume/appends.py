@@ -18,8 +18,6 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from typing import Any, NamedTuple
 
-import fsspec  # type: ignore[import-untyped]
-
 from gdask._adapter import resuming
 
 MARKER = re.compile(r"append-[0-9a-f]{16}")
@@ -37,7 +35,8 @@ class Write(NamedTuple):
 
 def _files(path: Any, options: dict[str, Any], appends: bool, replaces: bool) -> Write:
     def measure() -> int:
-        system, _, paths = fsspec.core.get_fs_token_paths(path, storage_options=options.get("storage_options"))
+        expand = importlib.import_module("fsspec.core").get_fs_token_paths  # other jobs need not wait for the import
+        system, _, paths = expand(path, storage_options=options.get("storage_options"))
         system = system if isinstance(options.get("filesystem") or "", str) else options["filesystem"]
         return sum(system.du(found) for found in paths if system.exists(found))
 

@@ -66,9 +66,11 @@ def _attribute(name: str) -> _Expression:
 def _module() -> _Expression:
     """Return the workers' modules as one, without comments."""
     trees = [ast.parse(inspect.getsource(module)) for module in (entries, known, stamps, sharedfiles, hooks, observer, runner)]
-    for node in (node for tree in trees for node in ast.walk(tree)):
-        if isinstance(node, (ast.Module, ast.ClassDef, ast.FunctionDef)) and ast.get_docstring(node):
-            node.body[0] = ast.Pass()
+    scopes: list[Any] = list(trees)
+    for scope in scopes:  # grows during the loop
+        scopes += (node for node in scope.body if isinstance(node, (ast.ClassDef, ast.FunctionDef)))
+        if ast.get_docstring(scope, clean=False):
+            scope.body[0] = ast.Pass()
 
     statements = [node for tree in trees for node in tree.body if not str(getattr(node, "module", "")).startswith(("gdask", "__future__"))]
     source = "\n".join(["from __future__ import annotations", *map(ast.unparse, statements)]).encode()

@@ -96,7 +96,7 @@ def cluster(side: str, limit: str, directory: Path) -> Iterator[None]:
 def run_job(side: str, job: Callable[[float], Any], scale: float, directory: Path) -> Any:
     if side != "resumable":
         return job(scale)
-    with importlib.import_module("gdask").resumable(directory / "progress", reuse=[sys.modules[job.__module__]]):
+    with importlib.import_module("gdask").resumable(directory / "progress", reuse=[largedata, tpch, sys.modules[__name__]]):
         return job(scale)
 
 
