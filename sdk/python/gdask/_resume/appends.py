@@ -13,6 +13,7 @@ import json
 import os
 import re
 import sys
+import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
@@ -22,6 +23,7 @@ from gdask._adapter import resuming
 
 MARKER = re.compile(r"append-[0-9a-f]{16}")
 QUICK = 1  # seconds; a target that takes longer to measure is measured only once
+MEASURE_TIMEOUT = 10  # seconds, after which the size of a target is unknown
 
 
 class Write(NamedTuple):
@@ -61,7 +63,8 @@ def _zarr(store: Any, group: str | None, mode: str | None, append_dim: Any, stor
             return int(sys.modules["xarray"].open_zarr(store, group, **options).sizes[append_dim])
         return 0
 
-    return Write(f"{store}/{group}" if group else str(store), append_dim is not None, mode == "w", measure)
+    path = str(getattr(store, "root", store))  # an fsspec mapping has no stable name of its own
+    return Write(f"{path}/{group}" if group else path, append_dim is not None, mode == "w", measure)
 
 
 # By module: the function, and what its arguments mean.
@@ -87,7 +90,8 @@ class Appends:
     @contextmanager
     def guard(self, write: Write) -> Iterator[None]:
         """Raise RuntimeError if a target still has what an earlier run appended, and otherwise record the append."""
-        marker = os.path.join(self._root, f"append-{hashlib.sha256(os.fsencode(os.path.abspath(write.target))).hexdigest()[:16]}")
+        target = write.target if "://" in write.target else os.path.abspath(write.target)
+        marker = os.path.join(self._root, f"append-{hashlib.sha256(os.fsencode(target)).hexdigest()[:16]}")
         if write.replaces:
             self._replaced.add(marker)
         if not write.appends:
@@ -99,11 +103,13 @@ class Appends:
             size = _size_of(write)
             if marker not in self._replaced and _has_earlier_rows(marker, size):
                 raise RuntimeError(
-                    f"gdask.resumable refuses to append to {write.target} again: it has grown since an earlier run began to append. "
+                    f"gdask.resumable refuses to append to {write.target} again: it may still have what an earlier run appended. "
                     f"Restore it, or leave out the append. If this run appends other data, delete {marker}"
                 )
+
+            if time.monotonic() - start > QUICK:
+                self._slow.add(marker)
             self._sizes[marker] = size
-            self._slow.update([marker] if time.monotonic() - start > QUICK else [])
             self._record(marker, size)
 
         yield
@@ -116,10 +122,17 @@ class Appends:
 
 
 def _size_of(write: Write) -> int | None:
-    try:
-        return write.measure()
-    except Exception:  # the account may only be allowed to write
-        return None
+    """Return the size of a target, or None if it is unknown. Counting the rows of a large table must not hold up the job."""
+    sizes = []
+
+    def measure() -> None:
+        with suppress(Exception):  # the account may only be allowed to write
+            sizes.append(write.measure())
+
+    thread = threading.Thread(target=measure, name="gdask-resume-size", daemon=True)
+    thread.start()
+    thread.join(MEASURE_TIMEOUT)
+    return sizes[0] if sizes else None
 
 
 def _has_earlier_rows(marker: str, size: int | None) -> bool:
@@ -174,4 +187,5 @@ class _Finder:
     @staticmethod
     def _execute(execute: Callable[[Any], None], module: Any) -> None:
         execute(module)
-        _wrap(module)
+        if module.__name__ in _WRITERS:  # the modules of a zip file share their loader
+            _wrap(module)

@@ -45,7 +45,8 @@ class Declared:
 
     def has(self, module: str, name: str) -> bool:
         """Return whether something is declared, or defined in a declared module, class or function."""
-        return any(_is_within(name, owner) and module == home if owner else _is_within(module, home) for home, owner in self._names)
+        in_module = any(_is_within(module, home) for home, owner in self._names if not owner)
+        return in_module or any(_is_within(name, owner) for home, owner in self._names if owner and home == module)
 
     def _covers(self, use: Use) -> bool:
         return use.code in self._lambdas or self.has(use.module, use.name)

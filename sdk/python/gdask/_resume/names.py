@@ -232,13 +232,8 @@ class Names:
         name = digest_of(name, b"%d" % self._twins[name])
         self._named[key] = _Node(name, [key], ())
 
-        reach = kind.reach
-        for functions, strings in arguments:
-            if strings and functions in kind.known_steps:  # in a step of a collection, words are names of columns
-                reach = (reach[0] + tuple([text for what, text in strings if what == PATH or type(key) is not tuple]), *reach[1:])
-            elif strings:
-                reach = (reach[0], reach[1] + tuple({text for _, text in strings}), *reach[2:])
-        self.calls[key] = Call(name.hex(), kind.code, [call for named in inputs for call in named.calls], kind.steps, kind.is_known, reach)
+        calls = [call for named in inputs for call in named.calls]
+        self.calls[key] = Call(name.hex(), kind.code, calls, kind.steps, kind.is_known, _reach_of(kind, arguments, type(key) is tuple))
 
     def _describe_kind(self, steps: frozenset[frozenset[Mention]]) -> _Kind | str:
         """Return the kind of a call, or why it has no name."""
@@ -269,6 +264,20 @@ class Names:
         paths = () if is_known else (*code.paths, *self._setup_paths)
         reach = Reach((), paths, code.patterns, code.sources, is_seen, keepers, opens_urls, METHOD in kinds)
         return _Kind(code, frozenset(declarable), known_steps, is_known, tuple(reach))
+
+
+def _reach_of(kind: _Kind, arguments: list[tuple[frozenset[Mention], list[Mention]]], is_partition: bool) -> tuple[Any, ...]:
+    """Add the strings in each step's arguments to a kind's reach."""
+    if not any(strings for _, strings in arguments):
+        return kind.reach
+
+    library_paths, paths, *others = kind.reach
+    for functions, strings in arguments:
+        if functions in kind.known_steps:  # in a step of a collection, words are names of columns
+            library_paths += tuple(text for what, text in strings if what == PATH or not is_partition)
+        else:
+            paths += tuple({text for _, text in strings})
+    return library_paths, paths, *others
 
 
 def _split(mentions: set[Mention]) -> tuple[frozenset[Mention], list[Mention]]:

@@ -110,7 +110,8 @@ class Observer(Listener):
         try:
             text = os.fsdecode(name) if len(os.fspath(name)) < 4096 else ""
             if URL.match(text):
-                self.external.update(["a URL"] if self._reach.opens_urls else [])
+                if self._reach.opens_urls:
+                    self.external.add("a URL")
                 return ""
 
             text = text.removeprefix("file://")
@@ -160,8 +161,11 @@ class Observer(Listener):
         self._is_observable = False
         arguments = list(map(os.fsdecode, command if isinstance(command, (list, tuple)) else [command]))
         words = [word for argument in arguments for word in re.split(r"[\s'\"=<>|;]+", argument)]
-        program = shutil.which(words[0]) or "" if words else ""
-        self.add_names([*arguments, *words, "" if program.startswith(("/usr/", "/bin/", sys.prefix)) else program])
+        self.add_names([*arguments, *words])
+
+        program = shutil.which(words[0]) if words else None
+        if program and not program.startswith(("/usr/", "/bin/", sys.prefix)):  # those differ between hosts
+            self.add_names([program])
 
         # Python finds a program's modules beside its script, or in the working directory.
         homes = [os.path.dirname(word) for word in words if word.endswith(".py") or (word in ("-c", "-m") and "python" in words[0])]

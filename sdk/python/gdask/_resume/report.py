@@ -57,7 +57,7 @@ def at_stake(planner: Planner) -> tuple[set[Name], float]:
     missing: set[Name] = set()
     repeated: set[str] = set()
     seconds = {}  # of the latest attempt at each call
-    for entry in sorted(store.entries.values(), key=lambda entry: (entry.finished_at or time.time())):
+    for entry in sorted(store.entries.values(), key=lambda entry: entry.finished_at):  # inputs first
         own = [name for name in entry.undeclared if not planner.declared.has(*name) and not name[1].endswith("<lambda>")]
         if entry.finished_at and (own or not repeated.isdisjoint(entry.inputs)):
             missing.update(own)

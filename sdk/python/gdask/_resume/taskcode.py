@@ -194,9 +194,9 @@ def _paths_in(tree: ast.AST, scope: dict[str, Any]) -> Iterator[str]:
     pending = [tree]
     while pending:
         node = pending.pop()
-        text = re.sub(r"\*+", _HOLE, _text_of(node, scope, pending)) if isinstance(node, ast.expr) else _HOLE
-        if not isinstance(node, ast.expr):
-            pending += ast.iter_child_nodes(node)
+        text = re.sub(r"\*+", _HOLE, _text_of(node, scope, pending))
+        if text == _HOLE:
+            continue
 
         # An unknown base is either a directory that is named elsewhere, or the module's own.
         for word in {text, *re.split(r"[\s'\"=<>|;,()]+", text)}:

@@ -5,6 +5,7 @@ import re
 import shutil
 import subprocess
 import sys
+import threading
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
@@ -15,6 +16,7 @@ import pytest
 from dask.dataframe import to_parquet
 
 import gdask
+from gdask._resume import appends
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*local schedulers")
 
@@ -118,6 +120,21 @@ def test_job_that_deletes_each_part_before_appending_it_is_left_alone():
                 Path(f"lake/{day}.parquet").unlink(missing_ok=True)
                 frame(day).to_parquet("lake", append=True, write_index=False, name_function=lambda i, day=day: f"{day}.parquet")
     assert rows() == [1, 2]
+
+
+def test_target_that_cannot_be_measured_delays_no_first_run(tmp_path, monkeypatch):
+    monkeypatch.setattr(appends, "MEASURE_TIMEOUT", 0)
+    responds = threading.Event()
+    try:
+        with appends.Appends(str(tmp_path)).guard(appends.Write("db://table", True, False, responds.wait)):
+            pass
+    finally:
+        responds.set()
+
+    monkeypatch.undo()  # also of the working directory, on which a URL does not depend
+    with pytest.raises(RuntimeError, match="refuses"):
+        with appends.Appends(str(tmp_path)).guard(appends.Write("db://table", True, False, lambda: 0)):
+            pass
 
 
 def test_success_forgets_appends():
