@@ -51,12 +51,12 @@ class Setups:
             self._code.add(type(function_or_plugin))
             parts = tuple(getattr(function_or_plugin, "__dict__", {}).values())
 
-        strings = {str(part) for part in (*parts, *arguments) if isinstance(part, (str, PurePath))}
+        strings = {str(part) for part in (*parts, *arguments) if issubclass(type(part), (str, PurePath))}  # not waking proxies
         self._strings.extend(text for text in strings.difference(self._strings) if len(text) < 1024)
 
-    def values(self) -> list[Any]:
+    def values(self) -> frozenset[Any]:
         """Return the functions, classes and strings."""
-        return [*self._code, *self._strings]
+        return frozenset([*self._code, *self._strings])
 
 
 # The blocks that this process is in, each with the thread or asyncio task that entered it. Callers check this first, so

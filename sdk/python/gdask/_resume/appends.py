@@ -17,12 +17,13 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from types import FunctionType
 from typing import Any, NamedTuple
 
 from gdask._adapter import resuming
 
 MARKER = re.compile(r"append-[0-9a-f]{16}")
-QUICK = 1  # seconds; a target that takes longer to measure is measured only once
+MEASURE_BUDGET = 1  # seconds of a run, after which a target is measured only before its first append
 MEASURE_TIMEOUT = 10  # seconds, after which the size of a target is unknown
 
 
@@ -84,7 +85,7 @@ class Appends:
         self._root = root
         self._replaced: set[str] = set()
         self._sizes: dict[str, int | None] = {}  # before this run's first append, by marker
-        self._slow: set[str] = set()
+        self._measuring = 0.0  # seconds so far
         _install()
 
     @contextmanager
@@ -92,29 +93,32 @@ class Appends:
         """Raise RuntimeError if a target still has what an earlier run appended, and otherwise record the append."""
         target = write.target if "://" in write.target else os.path.abspath(write.target)
         marker = os.path.join(self._root, f"append-{hashlib.sha256(os.fsencode(target)).hexdigest()[:16]}")
-        if write.replaces:
+        if write.replaces or (not write.appends and os.path.exists(marker) and _size_of(write) == 0):
             self._replaced.add(marker)
         if not write.appends:
             yield
             return
 
         if marker not in self._sizes:
-            start = time.monotonic()
-            size = _size_of(write)
+            size = self._measure(write)
             if marker not in self._replaced and _has_earlier_rows(marker, size):
                 raise RuntimeError(
                     f"gdask.resumable refuses to append to {write.target} again: it may still have what an earlier run appended. "
                     f"Restore it, or leave out the append. If this run appends other data, delete {marker}"
                 )
 
-            if time.monotonic() - start > QUICK:
-                self._slow.add(marker)
             self._sizes[marker] = size
             self._record(marker, size)
 
         yield
-        if marker not in self._slow:
-            self._record(marker, _size_of(write))
+        if self._measuring < MEASURE_BUDGET:
+            self._record(marker, self._measure(write))
+
+    def _measure(self, write: Write) -> int | None:
+        start = time.monotonic()
+        size = _size_of(write)
+        self._measuring += time.monotonic() - start
+        return size
 
     def _record(self, marker: str, size: int | None) -> None:
         with open(marker, "w") as file:
@@ -156,11 +160,13 @@ def _install() -> None:
 
 
 def _wrap(module: Any) -> None:
+    """Give a writer new code. Unlike a new function, that also reaches the modules that have imported it, under any name."""
     name, describe = _WRITERS[module.__name__]
-    original = getattr(module, name)
+    writer = inspect.unwrap(getattr(module, name))
+    original = FunctionType(writer.__code__, writer.__globals__, name, writer.__defaults__)
+    original.__kwdefaults__ = writer.__kwdefaults__
 
-    @functools.wraps(original)
-    def write(*arguments: Any, **keywords: Any) -> Any:
+    def guarded(*arguments: Any, **keywords: Any) -> Any:
         if not (job := resuming.current()):
             return original(*arguments, **keywords)
 
@@ -169,10 +175,13 @@ def _wrap(module: Any) -> None:
         with job.appends.guard(describe(**bound.arguments)):
             return original(*arguments, **keywords)
 
-    for importer in sys.modules.copy().values():
-        with suppress(AttributeError):
-            if (members := object.__getattribute__(importer, "__dict__")).get(name) is original:  # getattr would load a lazy module
-                members[name] = write
+    writer.__wrapped__ = original  # for its signature and source
+    writer.__kwdefaults__ = {**(writer.__kwdefaults__ or {}), "_gdask_guarded": guarded}
+    writer.__code__ = _call_guarded.__code__
+
+
+def _call_guarded(*arguments: Any, _gdask_guarded: Any, **keywords: Any) -> Any:
+    return _gdask_guarded(*arguments, **keywords)
 
 
 class _Finder:

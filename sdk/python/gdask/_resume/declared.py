@@ -18,7 +18,7 @@ Name = tuple[str, str]  # a module and a qualified name in it, which is empty fo
 Steps = frozenset[frozenset[Mention]]  # see names.Call
 
 _CACHED = type(functools.cache(len))
-_NAMEABLE = (types.FunctionType, types.BuiltinFunctionType, types.ModuleType, type, _CACHED, functools.partial, DelayedLeaf)
+_NAMEABLE = (types.FunctionType, types.BuiltinFunctionType, types.ModuleType, type, _CACHED)
 
 
 class Declared:
@@ -29,7 +29,7 @@ class Declared:
             raise TypeError(f"reuse must be a list of functions and modules, got {reuse!r}; write it as in reuse=[clean]")
 
         # The variables at the with statement, without the data that the program may want to free.
-        self._scope = {name: value for name, value in scope.items() if issubclass(type(value), _NAMEABLE)}
+        self._scope = {name: value for name, value in scope.items() if _is_nameable(value)}
         self._values = list(reuse)
         self._names: set[Name] = set()
         self._lambdas: set[types.CodeType] = set()
@@ -118,6 +118,10 @@ def _uses_in(value: Any) -> list[Use]:
         digester.digest(value)
     unknown = [use for kind, use in digester.mentions if kind == USE and not use.is_known and not use.is_data]
     return unknown or [use_of(value)]
+
+
+def _is_nameable(value: Any) -> bool:
+    return issubclass(type(value._obj if type(value) is DelayedLeaf else value), _NAMEABLE)
 
 
 def _is_within(name: str, owner: str) -> bool:

@@ -22,6 +22,7 @@ from gdask._resume import report, shuffles
 from gdask._resume.appends import Appends
 from gdask._resume.declared import Declared, Name
 from gdask._resume.frontier import Collector
+from gdask._resume.names import paths_named_by
 from gdask._resume.plan import Plan, Planner, Submitted
 from gdask._resume.runner import LESSON, UNLOADABLE
 from gdask._resume.store import Store
@@ -60,6 +61,7 @@ class Job:
         self.appends = Appends(self._store.root)
         self._collector = Collector(self._store)
         self._planning = threading.RLock()
+        self._paths_named_by = functools.lru_cache(1)(paths_named_by)  # it digests their globals, which may be large
 
         self._hidden_from: weakref.WeakKeyDictionary[Any, dict[str, bool]] = weakref.WeakKeyDictionary()  # by client and worker
         self._futures: list[tuple[Any, list[Any]]] = []  # the client's futures and the keys of each computation that did not block
@@ -125,7 +127,7 @@ class Job:
         with self._planning:
             self._planner.can_load = bool(visible_to) or not hidden_from
             self._planner.environment = client._gdask.code.environment
-            self._planner.setups = client._gdask.submissions.setups.values()
+            self._planner.setup_paths = self._paths_named_by(client._gdask.submissions.setups.values())
             plan = Plan(self._planner, graph.nodes, outputs)
             self._collector.follow(plan)
             self._report(plan)

@@ -9,6 +9,7 @@ import functools
 import os
 import sys
 from types import FunctionType
+from typing import Any
 
 STANDARD_LIBRARY = os.path.dirname(functools.__file__) + os.sep
 
@@ -67,9 +68,13 @@ def is_known_class(cls: type) -> bool:
         return is_known(str(cls.__module__), cls.__qualname__)
 
     members = (member for base in cls.__mro__ for name, member in vars(base).items() if not name.startswith("__annotate"))
-    functions = (getattr(member, "fget", None) or getattr(member, "func", member) for member in members)
-    files = (function.__code__.co_filename for function in functions if isinstance(function, FunctionType))
-    return is_known(str(cls.__module__), cls.__qualname__) or all(file.startswith(("<string>", STANDARD_LIBRARY)) for file in files)
+    return is_known(str(cls.__module__), cls.__qualname__) or not any(map(_is_written_method, members))
+
+
+def _is_written_method(member: Any) -> bool:
+    if type(member) is FunctionType:  # isinstance and getattr would run the member's code
+        return not member.__code__.co_filename.startswith(("<string>", STANDARD_LIBRARY))
+    return issubclass(type(member), (property, functools.cached_property))
 
 
 def only_computes(module: str) -> bool:

@@ -80,7 +80,7 @@ class _Node(NamedTuple):
 class Names:
     """The calls of a graph."""
 
-    def __init__(self, nodes: Mapping[Any, GraphNode], outputs: Iterable[Any], setups: Iterable[Any] = ()) -> None:
+    def __init__(self, nodes: Mapping[Any, GraphNode], outputs: Iterable[Any], setup_paths: tuple[str, ...] = ()) -> None:
         self.calls: dict[Any, Call] = {}  # by key, inputs first
         self.unstable: dict[Any, str] = {}  # why the other nodes have no name, by key
 
@@ -93,7 +93,7 @@ class Names:
         self._steps: list[_Step] = []  # of the node that is being described
         self._step = _Step()  # the current one
         self._kind_of = functools.cache(self._describe_kind)
-        self._setup_paths = self._paths_of(setups)  # any function may use what these have left in the workers' memory
+        self._setup_paths = setup_paths  # any function may use what the workers' setup has read from these
 
         # The order is depth first, by position of the arguments. Unlike the keys' order, it is the same in every run.
         described: dict[Any, tuple[bytes, list[Any], list[_Step]]] = {}
@@ -109,16 +109,6 @@ class Names:
                 pending += reversed(described[key][1])
             else:
                 self.unstable[key] = "a future"
-
-    def _paths_of(self, values: Iterable[Any]) -> tuple[str, ...]:
-        """Return the paths and patterns that some functions, classes and strings name."""
-        self._digester.mentions = set()
-        for value in values:
-            self._digester.digest(value)
-
-        others, strings = _split(self._digester.mentions)
-        code = self._index.code_of(frozenset(subject for kind, subject in others if kind == CODE))
-        return *(text for _, text in strings), *code.paths, *code.patterns
 
     def calls_of(self, key: Any) -> list[Any]:
         """Return the key of the call whose result a node has, if any."""
@@ -264,6 +254,17 @@ class Names:
         paths = () if is_known else (*code.paths, *self._setup_paths)
         reach = Reach((), paths, code.patterns, code.sources, is_seen, keepers, opens_urls, METHOD in kinds)
         return _Kind(code, frozenset(declarable), known_steps, is_known, tuple(reach))
+
+
+def paths_named_by(values: Iterable[Any]) -> tuple[str, ...]:
+    """Return the paths and patterns that some functions, classes and strings name."""
+    digester = Digester(())
+    for value in values:
+        digester.digest(value)
+
+    others, strings = _split(digester.mentions)
+    code = CodeIndex(digester).code_of(frozenset(subject for kind, subject in others if kind == CODE))
+    return *(text for _, text in strings), *code.paths, *code.patterns
 
 
 def _reach_of(kind: _Kind, arguments: list[tuple[frozenset[Mention], list[Mention]]], is_partition: bool) -> tuple[Any, ...]:

@@ -40,7 +40,7 @@ class Planner:
         self.ignores_code = ignores_code
         self.outputs = Outputs(store)
         self.environment = ""  # the ID of the code that the client sends
-        self.setups: list[Any] = []  # see resuming.Setups
+        self.setup_paths: tuple[str, ...] = ()  # see resuming.Setups
         self.can_load = True  # false if no worker can see the directory
         self.occurrences: Counter[str] = Counter()  # the number of computations so far that had each name
         self.submitted: dict[Any, Submitted] = {}  # by key
@@ -57,7 +57,7 @@ class Plan:
 
     def __init__(self, planner: Planner, nodes: Mapping[Any, GraphNode], outputs: list[Any]) -> None:
         self._planner = planner
-        self.names = Names(nodes, outputs, planner.setups)
+        self.names = Names(nodes, outputs, planner.setup_paths)
         self.outputs = outputs
 
         self.valid: dict[Any, Entry] = {}  # the entry of each call that an earlier run has finished, by key

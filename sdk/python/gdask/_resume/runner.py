@@ -125,8 +125,8 @@ class RecordedTask(Task):
 
 def _unknown_classes(inputs: list[Any], calls_methods: bool) -> list[tuple[str, str]]:
     """Return the module and name of the inputs' classes and functions, whose code a known step may run."""
-    functions = {value for value in inputs if isinstance(value, (FunctionType, BuiltinFunctionType))}
-    classes = {value if isinstance(value, type) else type(value) for value in inputs}
+    functions = {value for value in inputs if type(value) in (FunctionType, BuiltinFunctionType)}
+    classes: set[Any] = {value if issubclass(type(value), type) else type(value) for value in inputs}
     if calls_methods:  # as on the items of a bag
         classes.update(*(map(type, value) for value in inputs if type(value) in (list, tuple)))
 

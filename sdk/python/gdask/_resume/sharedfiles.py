@@ -8,10 +8,14 @@ from __future__ import annotations
 import functools
 import os
 import threading
+import time
 from collections.abc import Container, Iterable
+from typing import Any
 
 from gdask._resume.entries import WORKER_LOG, append_lines, encode_line
 from gdask._resume.stamps import KEPT, LISTING, READ, SENT, File, files_in, stamp_of, stat_of
+
+CLOCK_TICK = 2 * 10**9  # nanoseconds, on the coarsest file systems
 
 # What code with a cache or other state has read in this process, in any run. Only the first read of a path counts, since
 # reading a changed file again does not show that every cache has dropped the earlier content.
@@ -63,6 +67,7 @@ class SharedFiles:
         self._kept = _Scope(self._log)
         self._logged: int | None = None  # how much of the history `_kept` covers
         self._listings: dict[str, tuple[_Scope, str, set[str]]] = {}  # the scope, its first computation and its paths, by pattern
+        self._walks: dict[str, tuple[dict[str, Any], set[str] | None]] = {}  # the stamps of its directories and its paths, by pattern
 
     def kept(self) -> File:
         """Return the record of everything that this process may have in memory now."""
@@ -72,16 +77,28 @@ class SharedFiles:
             self._logged = end
             return KEPT, self._kept.id, self._kept.length
 
+    def _files_in(self, pattern: str) -> set[str] | None:
+        """Spare each task the walk of a directory in which nothing was added or removed."""
+        directories, paths = self._walks.get(pattern) or ({}, None)
+        if pattern not in directories or any(stamp_of(stat_of(path)) != stamp for path, stamp in directories.items()):
+            directories = {}
+            paths = files_in(pattern, self._progress, directories)
+
+            # A second change within a file system's clock tick would leave the same stamp.
+            if all(stamp and stamp[2] < time.time_ns() - CLOCK_TICK for stamp in directories.values()):
+                self._walks[pattern] = directories, paths
+        return paths
+
     def listing(self, pattern: str, computation: str, sources: Container[str]) -> File:
         """Return the record of a directory or pattern. Its files that are compared as `sources` get no stamp."""
-        paths = files_in(pattern, self._progress)
+        paths = self._files_in(pattern)
         if paths is None:
             return LISTING, pattern, None
 
         with self._lock:
             scope, first, logged = self._listings.get(pattern) or (None, "", set())
             if scope and (first == computation or paths == logged):
-                scope.extend([(READ, path, False) for path in paths - logged])  # it matches nothing, since earlier tasks did not see it
+                scope.extend([(READ, path, False) for path in paths - logged])  # no stamp equals this: earlier tasks did not see the file
             else:
                 scope, first, logged = _Scope(self._log), computation, set()
                 scope.extend([(READ, path, True if path in sources else stamp_of(stat_of(path))) for path in paths])

@@ -5,7 +5,7 @@ from __future__ import annotations
 import glob
 import os
 import zlib
-from collections.abc import Collection, Iterator
+from collections.abc import Collection
 from typing import Any
 
 # How a task used a path. The stored format contains these strings.
@@ -59,26 +59,27 @@ def current_stamp(use: str, path: str, size: int) -> Any:
     return os.path.isdir(path) if use == CREATED else stamp_of(stat_of(path))
 
 
-def files_in(pattern: str, progress: str) -> set[str] | None:
-    """Return the files of a directory or glob pattern, without bytecode and the job's `progress`, or None if they are too many."""
+def files_in(pattern: str, progress: str, directories: dict[str, Any] | None = None) -> set[str] | None:
+    """Return the files of a directory or glob pattern, without bytecode and the job's `progress`, or None if they are too many.
+
+    It adds the stamp of each directory that it lists to `directories`.
+    """
+    directories = {} if directories is None else directories
     files: set[str] = set()
-    for count, path in enumerate(_walk(pattern, progress)):
-        if count == MAX_LISTING:
-            return None
-        files.add(path)
-    return files - {""}
-
-
-def _walk(pattern: str, progress: str) -> Iterator[str]:
-    """Yield "" for each directory, so that a cycle of links reaches the limit too."""
     for match in [pattern] if os.path.exists(pattern) else glob.iglob(pattern, recursive=True):
         if os.path.isfile(match):
-            yield match
-        for parent, directories, names in os.walk(match, followlinks=True):
+            files.add(match)
+
+        for parent, children, names in os.walk(match, followlinks=True):
             if parent == progress or os.path.basename(parent) == "__pycache__":
-                directories.clear()
-            else:
-                yield from ("", *(os.path.join(parent, name) for name in names))
+                children.clear()
+                continue
+
+            directories[parent] = stamp_of(stat_of(parent))
+            files.update(os.path.join(parent, name) for name in names)
+            if len(files) + len(directories) > MAX_LISTING:  # a cycle of links has only directories
+                return None
+    return files if len(files) <= MAX_LISTING else None
 
 
 def as_patterns(paths: Collection[str]) -> set[str]:

@@ -1,6 +1,8 @@
 """A resume refuses to repeat an append of Dask, and leaves other writes alone. The ecosystem tests have SQL and Zarr."""
 
+import inspect
 import os
+import pickle
 import re
 import shutil
 import subprocess
@@ -13,7 +15,7 @@ import dask
 import dask.dataframe as dd
 import pandas as pd
 import pytest
-from dask.dataframe import to_parquet
+from dask.dataframe import to_parquet as save
 
 import gdask
 from gdask._resume import appends
@@ -53,7 +55,7 @@ def rows():
 
 @pytest.mark.parametrize("write", [
     append,
-    lambda source: to_parquet(source, Path("lake"), append=True, write_index=False),
+    lambda source: save(source, Path("lake"), append=True, write_index=False),
     lambda source: source.to_csv("lake/all.csv", single_file=True, mode="a"),
     lambda source: dd.to_csv(source, ["lake/a.csv", "lake/b.csv"], mode="a"),
 ])  # fmt: skip
@@ -102,6 +104,7 @@ def test_deleting_the_marker_allows_other_data():
 
 @pytest.mark.parametrize("start", [
     lambda count: (shutil.rmtree("lake", ignore_errors=True), append(frame(*[0] * count))),
+    lambda count: (shutil.rmtree("lake", ignore_errors=True), frame(*[0] * count).to_parquet("lake", write_index=False)),
     lambda count: frame(*[0] * count).to_parquet("lake", overwrite=True, write_index=False),
 ])  # fmt: skip
 def test_job_that_starts_over_is_left_alone(start):
@@ -135,6 +138,12 @@ def test_target_that_cannot_be_measured_delays_no_first_run(tmp_path, monkeypatc
     with pytest.raises(RuntimeError, match="refuses"):
         with appends.Appends(str(tmp_path)).guard(appends.Write("db://table", True, False, lambda: 0)):
             pass
+
+
+def test_writer_keeps_its_identity_and_signature():
+    with failing():
+        assert pickle.loads(pickle.dumps(save)) is dd.to_parquet
+        assert inspect.signature(save).parameters["append"].default is False
 
 
 def test_success_forgets_appends():

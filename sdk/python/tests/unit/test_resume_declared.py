@@ -1,6 +1,7 @@
 """Tests of which tasks a resume reuses by default and with `reuse`, and of what it tells the user."""
 
 import asyncio
+import collections
 import contextvars
 import dataclasses
 import datetime
@@ -13,7 +14,9 @@ import statistics
 import sys
 import threading
 import time
+import types
 import uuid
+import weakref
 from pathlib import Path
 
 import dask.bag
@@ -28,6 +31,7 @@ import gdask
 from gdask._adapter import resuming
 from gdask._adapter.graphs import materialize
 from gdask._resume.declared import Declared
+from gdask._resume.known import is_known_class
 from gdask._resume.names import Names
 from gdask._resume.observer import Reach
 from resuming import define, running
@@ -217,6 +221,25 @@ def test_code_that_cannot_be_compared_is_never_reused(source, cause, monkeypatch
         with pytest.warns(UserWarning, match=re.escape(cause)):
             assert attempt([Task("a", step)], [step], ignores_code=True).computed == ["a"]
     getattr(sys.modules["steps"], "DB", open(os.devnull)).close()
+
+
+def test_inspecting_a_program_runs_none_of_its_code():
+    class Strict(dict):
+        def __getattr__(self, name):
+            return self[name]
+
+    record = type("Record", (collections.namedtuple("Base", "x"),), {"DEFAULTS": Strict()})
+    assert is_known_class(record)
+    resuming.Setups().add(types.SimpleNamespace(parent=weakref.proxy(Model())), ())
+
+
+def test_block_keeps_no_data_of_its_caller_alive():
+    model = Model()
+    freed = weakref.ref(model)
+    declared = Declared([], {"lazy": dask.delayed(model), "bound": functools.partial(clean, model), "clean": dask.delayed(clean)})
+    del model
+    assert freed() is None
+    assert declared.line_with([(__name__, "clean")]) == "reuse=[clean]"
 
 
 def test_lock_does_not_prevent_reuse(monkeypatch):

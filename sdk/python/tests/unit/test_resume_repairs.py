@@ -355,11 +355,15 @@ def test_output_of_an_earlier_computation_is_an_input():
             assert run.compute([Task(1, step, 1)], [1]) == [text.encode()]
 
 
-def test_file_that_appears_during_a_computation_outdates_its_listing():
+@pytest.mark.parametrize("tick", [-(10**18), 10**18], ids=["cached", "walked"])
+def test_file_that_appears_during_a_computation_outdates_its_listing(tick, monkeypatch):
+    monkeypatch.setattr(shipped(shipping._module()), "CLOCK_TICK", tick)
     write("data/in", 1)
     load('def step(day): return day == 2 and unseen(os.path.join("data", "LATE".lower()), "w").close()')
+    wait_for_new_timestamps()
     attempt()
-    assert 1 in attempt()[1]
+    write("data/late", None)
+    assert attempt()[1] == DAYS
 
 
 def test_task_that_ran_twice_depends_on_both_workers_caches():
