@@ -49,7 +49,9 @@ class Setups:
             parts = function_or_plugin.__code__.co_consts
         else:
             self._code.add(type(function_or_plugin))
-            parts = tuple(getattr(function_or_plugin, "__dict__", {}).values())
+            parts = ()
+            with suppress(AttributeError):  # getattr would run a plugin's own code if it has slots
+                parts = tuple(object.__getattribute__(function_or_plugin, "__dict__").values())
 
         strings = {str(part) for part in (*parts, *arguments) if issubclass(type(part), (str, PurePath))}  # not waking proxies
         self._strings.extend(text for text in strings.difference(self._strings) if len(text) < 1024)
